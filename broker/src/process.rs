@@ -82,8 +82,10 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     let [registry, rest] =
         [GatewayKind::SchemaRegistry, GatewayKind::RestProxy].map(|it| gateways.address(it));
     purger.start(runtime.handle());
+    let banner =
+        banner::compose(&config, &runtime, &listening, banner::Http { metrics, console, registry, rest });
     startup_pages::release();
-    banner::print(&config, &runtime, &listening, banner::Http { metrics, console, registry, rest });
+    banner::print(&banner);
     systemd::notify_ready();
     let joined = runtime.join();
     gateways.stop();

@@ -22,15 +22,20 @@ pub(super) struct Http {
     pub(super) rest: Option<SocketAddr>,
 }
 
-/// Prints the banner. Called once clients are accepted.
-pub(super) fn print(config: &Config, runtime: &Runtime, listening: &[BoundListener], http: Http) {
+/// Logs the warnings about the host, and returns the banner.
+pub(super) fn compose(config: &Config, runtime: &Runtime, listening: &[BoundListener], http: Http) -> String {
     let found = runtime.environment();
     for complaint in found.warnings() {
         tracing::warn!("{complaint}");
     }
     let found = found.to_string() + &settings(config, &runtime.layout());
+    text(config, &found, listening, http)
+}
+
+/// Called once clients are accepted.
+pub(super) fn print(banner: &str) {
     // Ignore errors: a closed pipe or a full disk is no reason to exit.
-    let _ = io::stdout().write_all(text(config, &found, listening, http).as_bytes());
+    let _ = io::stdout().write_all(banner.as_bytes());
 }
 
 /// Returns a line for the node's main settings, and one for each run of cores with the same settings.
