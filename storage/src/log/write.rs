@@ -129,9 +129,8 @@ impl Log {
         }
         let is_awaited = scope == WriteScope::Pending;
         let class = if is_awaited { Class::Append } else { Class::Background };
-        // If an fsync was just forced, make this write durable too, so that the next fsync is not due
-        // immediately.
-        let syncs = must_sync && (is_awaited || has_unsynced != (prepared.unsynced_bytes > 0));
+        // A background write goes out in pieces, each of which would cost a flush of its own.
+        let syncs = must_sync && is_awaited;
         // An `RWF_DSYNC` write covers only its own range, so earlier unsynced data needs an fsync.
         let sync = if syncs && !has_unsynced { Sync::Durable } else { Sync::Later };
         let writes = write.buffers.iter().map(|(at, data)| file.write_at(*at, data.clone(), sync, class));
