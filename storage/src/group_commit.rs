@@ -8,10 +8,11 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 
-use futures_util::future::{Either, join, join3};
+use futures_util::future::{Either, join};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::commit_log::{CommitLog, Destination, Round, Staging};
@@ -130,14 +131,19 @@ impl GroupCommit {
         Box::pin(async move {
             let (this, direct) = (&*task.0, RefCell::new(FuturesUnordered::new()));
             let flush_directly = |scheduled, why| direct.borrow().push(this.flush_alone(scheduled, why));
-            // Polled after the groups, which add the writes.
-            let direct_writes = poll_fn(|context| {
+            let mut first = pin!(this.commit_groups(flush_directly));
+            let mut second = pin!(this.commit_groups(flush_directly));
+            poll_fn(|context| {
+                let _ = first.as_mut().poll(context);
+                if this.groups.get() > 0 {
+                    let _ = second.as_mut().poll(context);
+                }
+                // Order: after the groups, which add the writes.
                 let mut writes = direct.borrow_mut();
                 while !writes.is_empty() && writes.poll_next_unpin(context).is_ready() {}
-                Poll::<()>::Pending
-            });
-            join3(this.commit_groups(flush_directly), this.commit_groups(flush_directly), direct_writes)
-                .await;
+                Poll::Pending
+            })
+            .await
         })
     }
 
@@ -216,7 +222,7 @@ impl GroupCommit {
                 continue;
             };
             commit_log.set_load(load_bytes);
-            let busy_writes_max = commit_log.options().share_of(BUSY_WRITES_MAX);
+            let busy_writes_max = || commit_log.options().share_of(BUSY_WRITES_MAX);
             match scheduled.log.stage(commit_log.frame_bytes_max_at(load_bytes)) {
                 Staging::Staged(round, flushed) => {
                     if is_second {
@@ -231,8 +237,8 @@ impl GroupCommit {
                 }
                 // The end of its first flush queues the log again.
                 _ if is_second => scheduled.log.scheduling.leave_queue(),
-                Staging::Busy if self.direct_writes.get() >= busy_writes_max => {
-                    self.held_back.set(Some(busy_writes_max));
+                Staging::Busy if self.direct_writes.get() >= busy_writes_max() => {
+                    self.held_back.set(Some(busy_writes_max()));
                     return self.queue.borrow_mut().push_front(scheduled);
                 }
                 Staging::Busy | Staging::TooLarge => flush_directly(scheduled.started(), Direct::Write),

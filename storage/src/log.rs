@@ -54,7 +54,6 @@ mod write;
 mod write_cache;
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 use protocol::records::batch::NO_TIMESTAMP;
@@ -135,7 +134,7 @@ struct State {
     /// The log was created in bulk, and has not written that file since.
     lacks_epoch_file: bool,
     /// The producer state before each batch that is not yet fsynced in its segment, oldest first.
-    undo: VecDeque<Undo>,
+    undo: Vec<Undo>,
     fence: Option<Error>,
     /// Part of a flush that was rolled back may still be on disk.
     has_rolled_back_data: bool,

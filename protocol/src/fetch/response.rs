@@ -108,19 +108,19 @@ impl FetchResponseWriter {
         if !VERSIONS.contains(&version) {
             return Err(EncodeError::Version { message: "FetchResponse", version });
         }
-        let mut bytes = std::mem::take(&mut self.w).into_vec();
-        bytes.clear();
-        bytes.reserve(self.bytes_expected);
-        let mut w = Writer::append_to(bytes);
-        self.frame = Some(begin_frame(&mut w));
-        encode_response_head(&mut w, ApiKey::Fetch, version, correlation_id);
+        if self.bytes_expected > SHARED_FRAMING_BYTES_MAX {
+            self.w = Writer::with_capacity(std::mem::take(&mut self.bytes_expected));
+        }
+        let w = &mut self.w;
+        w.clear();
+        self.frame = Some(begin_frame(w));
+        encode_response_head(w, ApiKey::Fetch, version, correlation_id);
         w.i32(throttle_time_ms);
         if version >= SESSIONS_FROM {
             w.i16(error_code.0);
             w.i32(session_id);
         }
         w.array_len(Some(topic_count), version >= FLEXIBLE_FROM)?;
-        self.w = w;
         self.records.clear();
         self.records_bytes = 0;
         self.version = version;
@@ -151,9 +151,11 @@ impl FetchResponseWriter {
     ) -> Result<(), EncodeError> {
         assert!(self.partitions_left > 0, "partitions must match the declared count");
         self.fixed_fields(response)?;
-        let first = self.records.len();
-        self.records.extend(records.into_iter().filter(|part| !part.is_empty()).map(|part| (0, part)));
-        let records_bytes = self.records[first..].iter().map(|(_, part)| part.len()).sum();
+        let (first, mut records_bytes) = (self.records.len(), 0);
+        for part in records.into_iter().filter(|part| !part.is_empty()) {
+            records_bytes += part.len();
+            self.records.push((0, part));
+        }
         self.w.array_len(Some(records_bytes), self.is_flexible())?;
         let position = self.w.len();
         self.records[first..].iter_mut().for_each(|(at, _)| *at = position);

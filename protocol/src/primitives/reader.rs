@@ -129,7 +129,6 @@ impl<'a> Reader<'a> {
         }
     }
 
-    #[inline]
     fn rest_of_varint(&mut self, first: u8) -> Result<u32> {
         let mut value = u32::from(first & 0x7f);
         for shift in [7, 14, 21, 28] {

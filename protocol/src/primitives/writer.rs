@@ -123,7 +123,17 @@ impl Writer {
     }
 
     /// The length of a byte field or array; `None` is null.
+    #[inline]
     pub fn array_len(&mut self, len: Option<usize>, flexible: bool) -> Result<()> {
+        match len {
+            None if flexible => self.out.push(0),
+            Some(len @ ..0x7f) if flexible => self.out.push(len as u8 + 1),
+            _ => return self.long_array_len(len, flexible),
+        }
+        Ok(())
+    }
+
+    fn long_array_len(&mut self, len: Option<usize>, flexible: bool) -> Result<()> {
         let len = match len {
             // The largest length must still fit after one is added to it.
             Some(len) => i32::try_from(len).ok().filter(|len| *len < i32::MAX).ok_or(EncodeError::TooLong)?,

@@ -351,10 +351,11 @@ impl CommitLog {
     }
 
     fn complete_members(&self, mut group: GroupInFlight, outcome: &Result<(), Error>) {
-        for member in group.members.drain(..).filter_map(|member| member.upgrade()) {
+        for member in group.members.iter().filter_map(Weak::upgrade) {
             let offset = member.complete_commit(outcome);
             self.regions.borrow_mut().register(group.slot, member.membership(), offset);
         }
+        group.members.clear();
         self.writer.borrow_mut().spare.push(group.members);
     }
 }

@@ -257,7 +257,7 @@ impl State {
                 }
                 _ => None,
             };
-            self.undo.push_back(Undo { last_offset: info.last_offset, producer_id, sequence, before });
+            self.undo.push(Undo { last_offset: info.last_offset, producer_id, sequence, before });
             self.clear_rejection(producer_id);
         }
         let segment = self.segments.last_mut().expect("a log has a segment");

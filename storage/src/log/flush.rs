@@ -202,8 +202,8 @@ impl State {
         }
         self.first_open = self.first_open.min(self.segments.len() - 1);
         self.active_mut().roll_back();
-        while self.undo.back().is_some_and(|undo| undo.last_offset >= durable_offset) {
-            let undo = self.undo.pop_back().expect("the undo log is not empty");
+        while self.undo.last().is_some_and(|undo| undo.last_offset >= durable_offset) {
+            let undo = self.undo.pop().expect("the undo log is not empty");
             if let Some(first) = undo.sequence.filter(|_| undo.before.is_none()) {
                 self.record_rollback(undo.producer_id, first);
             }

@@ -372,22 +372,31 @@ impl State {
 
     /// The first kind of job that any open segment needs, for the oldest of those.
     fn next_segment_job(&self) -> Option<MaintenanceJob> {
-        let mut jobs = [None; 4];
-        for segment in self.open_segments() {
-            let base_offset = segment.base_offset;
-            let mut consider = |rank: usize, job: MaintenanceJob, is_needed: bool| {
-                if is_needed && jobs[rank].is_none() && !self.is_deferred(job) {
-                    jobs[rank] = Some(job);
-                }
-            };
-            let has_gap = segment.open.as_ref().is_some_and(|open| open.gap.is_some());
-            let is_rolled = base_offset != self.active().base_offset;
-            consider(0, MaintenanceJob::SaveAborted(base_offset), self.needs_aborted_index_saved(segment));
-            consider(1, MaintenanceJob::SaveSnapshot(base_offset), self.needs_snapshot(segment));
-            consider(2, MaintenanceJob::FillIndexes(base_offset), has_gap);
-            consider(3, MaintenanceJob::Seal(base_offset), is_rolled && segment.can_be_sealed());
+        let is_ordinary = |open: &OpenSegment| open.gap.is_none() && open.snapshot.is_none();
+        if let [active] = &self.segments[self.first_open..]
+            && active.open.as_deref().is_some_and(is_ordinary)
+            && active.aborted_unsaved() == 0
+        {
+            return None;
         }
-        jobs.into_iter().flatten().next()
+        self.find_segment_job()
+    }
+
+    #[cold]
+    fn find_segment_job(&self) -> Option<MaintenanceJob> {
+        let first = |job: fn(i64) -> MaintenanceJob, is_needed: &dyn Fn(&Segment) -> bool| {
+            let needing = self.open_segments().filter(|segment| is_needed(segment));
+            needing.map(|segment| job(segment.base_offset)).find(|job| !self.is_deferred(*job))
+        };
+        let is_rolled = |segment: &Segment| segment.base_offset != self.active().base_offset;
+        first(MaintenanceJob::SaveAborted, &|it| self.needs_aborted_index_saved(it))
+            .or_else(|| first(MaintenanceJob::SaveSnapshot, &|it| self.needs_snapshot(it)))
+            .or_else(|| {
+                first(MaintenanceJob::FillIndexes, &|it| {
+                    it.open.as_ref().is_some_and(|open| open.gap.is_some())
+                })
+            })
+            .or_else(|| first(MaintenanceJob::Seal, &|it| is_rolled(it) && it.can_be_sealed()))
     }
 
     /// A new log's first epoch needs no file until it has an index or a second segment. Until then, recovery

@@ -1,7 +1,6 @@
 //! Opens a log: directly from a clean catalogue entry, or else through `recovery.rs`.
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::activity::Activities;
@@ -174,7 +173,7 @@ impl State {
             epochs: LeaderEpochs::default(),
             epochs_changed: false,
             lacks_epoch_file: false,
-            undo: VecDeque::new(),
+            undo: Vec::new(),
             fence: None,
             has_rolled_back_data: false,
             has_unreported_rollback: false,

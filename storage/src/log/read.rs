@@ -236,21 +236,19 @@ impl Log {
             if !is_complete || slices.next_offset >= request.before {
                 return;
             }
-            match self.cache.tail(slices.next_offset) {
-                Some(next) => chunk = next,
-                None => return self.state.borrow().gather_unwritten(slices.next_offset, request, slices),
-            }
+            let Some(next) = self.cache.tail(slices.next_offset) else {
+                self.state.borrow().gather_unwritten(slices.next_offset, request, slices);
+                return;
+            };
+            chunk = next;
         }
     }
 
     /// Reads from the tail or the tail cache. Returns false if neither holds `request.from`.
     fn gather_recent(&self, request: &ReadRequest, slices: &mut Slices) -> bool {
-        if !self.state.borrow().is_in_file(request.from) {
-            self.state.borrow().gather_unwritten(request.from, request, slices);
-        } else if let Some(chunk) = self.cache.tail(request.from) {
+        if !self.state.borrow().gather_unwritten(request.from, request, slices) {
+            let Some(chunk) = self.cache.tail(request.from) else { return false };
             self.gather(chunk, request, slices);
-        } else {
-            return false;
         }
         self.cache.count_read(slices.bytes, 0);
         true
@@ -326,17 +324,23 @@ impl Log {
 impl State {
     /// False if the batch that holds `offset`, or else the next batch, can only be in a tail.
     pub(super) fn is_in_file(&self, offset: i64) -> bool {
-        let Some(at) = self.segment_of(offset) else { return true };
-        let open = self.segments[at].open.as_ref();
+        self.unwritten_segment_of(offset).is_none()
+    }
+
+    /// The index of the segment whose tail would hold `offset`.
+    fn unwritten_segment_of(&self, offset: i64) -> Option<usize> {
+        let at = self.segment_of(offset)?;
+        let open = self.segments[at].open.as_ref()?;
         // Compaction leaves offset gaps and empty segments. If a later segment has written data, this one has
         // no tail.
         let is_followed = self.segments[at + 1..].iter().any(|later| later.written_bytes() > 0);
-        is_followed || open.is_none_or(|open| offset < open.tail.written().end.offset)
+        (!is_followed && offset >= open.tail.written().end.offset).then_some(at)
     }
 
     /// Collects batches from the tails, unless the next batch from `from` on is in a file.
-    fn gather_unwritten(&self, from: i64, request: &ReadRequest, slices: &mut Slices) {
-        let Some(first) = self.segment_of(from).filter(|_| !self.is_in_file(from)) else { return };
+    /// Returns false if `from` is in a file.
+    fn gather_unwritten(&self, from: i64, request: &ReadRequest, slices: &mut Slices) -> bool {
+        let Some(first) = self.unwritten_segment_of(from) else { return false };
         let tails = self.segments[first..].iter().filter_map(|segment| segment.open.as_ref());
         let mut run: Option<Piece> = None;
         for batch in tails.flat_map(|open| open.tail.batches_from(from)) {
@@ -359,6 +363,7 @@ impl State {
         if let Some(last) = run {
             slices.parts.push(last.into_bytes());
         }
+        true
     }
 
     fn extent_at(&self, at: usize) -> SegmentExtent {

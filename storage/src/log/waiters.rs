@@ -57,8 +57,8 @@ impl Waiters {
         let id = inner.next_id;
         inner.next_id += 1;
         let waiter = Waiter { offset, id, is_appended, waker: None };
-        if inner.waiters.back().is_none_or(|last| last.offset <= offset) {
-            inner.waiters.push_back(waiter);
+        if inner.waiters.front().is_none_or(|first| first.offset > offset) {
+            inner.waiters.push_front(waiter);
         } else {
             let at = inner.waiters.partition_point(|it| it.offset <= offset);
             inner.waiters.insert(at, waiter);
@@ -146,11 +146,13 @@ impl Future for Durable {
     type Output = Result<(), Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        if let Wait::Pending { log, offset, id } = &self.0 {
-            self.0 = ready!(log.waiters.poll(*offset, *id, context.waker()))
-                .map_or_else(Wait::failed, |()| Wait::Done);
-        }
-        Poll::Ready(if let Wait::Failed(error) = &self.0 { Err(Error::clone(error)) } else { Ok(()) })
+        let result = match &self.0 {
+            Wait::Pending { log, offset, id } => ready!(log.waiters.poll(*offset, *id, context.waker())),
+            Wait::Done => return Poll::Ready(Ok(())),
+            Wait::Failed(error) => return Poll::Ready(Err(Error::clone(error))),
+        };
+        self.0 = result.as_ref().map_or_else(|error| Wait::failed(error.clone()), |()| Wait::Done);
+        Poll::Ready(result)
     }
 }
 
