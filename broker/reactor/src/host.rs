@@ -1,6 +1,6 @@
 //! The traits through which a shard uses its runtime, and the current thread's `Host`.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io::{self, IoSlice};
 use std::net::{SocketAddr, TcpStream};
 use std::rc::Rc;
@@ -94,11 +94,7 @@ pub trait Host {
     }
     /// Monotonic nanoseconds.
     fn now_ns(&self) -> u64;
-    /// This core's last reading of [`Host::now_ns`], which is no older than the running poll or message.
-    #[doc(hidden)]
-    fn recent_ns(&self) -> u64 {
-        self.now_ns()
-    }
+
     /// Milliseconds since the epoch.
     fn wall_ms(&self) -> i64;
     fn random(&self) -> u64;
@@ -302,6 +298,8 @@ pub trait Conn {
 
 thread_local! {
     static HOST: RefCell<Option<Rc<dyn Host>>> = const { RefCell::new(None) };
+    /// The last reading of a real core's clock. 0 on any other host.
+    static RECENT_NS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Returns the current core's `Host`.
@@ -313,6 +311,25 @@ pub fn host() -> Rc<dyn Host> {
     HOST.with(|host| host.borrow().clone()).expect("host() must be called on a core thread")
 }
 
+/// This core's last reading of [`Host::now_ns`], which is no older than the running poll or message.
+#[doc(hidden)]
+#[inline]
+pub fn recent_ns() -> u64 {
+    match RECENT_NS.get() {
+        0 => ask_host_ns(),
+        time_ns => time_ns,
+    }
+}
+
+#[cold]
+fn ask_host_ns() -> u64 {
+    host().now_ns()
+}
+
+pub(crate) fn set_recent_ns(time_ns: u64) {
+    RECENT_NS.set(time_ns);
+}
+
 /// Sets the current thread's `Host`. Called when a core starts, and by tests.
 pub fn set_host(host: Rc<dyn Host>) {
     HOST.with(|slot| *slot.borrow_mut() = Some(host));
@@ -320,5 +337,6 @@ pub fn set_host(host: Rc<dyn Host>) {
 
 /// Clears the current thread's `Host` when its core exits.
 pub(crate) fn clear_host() {
+    RECENT_NS.set(0);
     HOST.with(|slot| slot.borrow_mut().take());
 }

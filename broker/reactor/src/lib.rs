@@ -42,7 +42,7 @@ pub mod topology;
 pub use affinity::Affinity;
 pub use bytes_pool::BytesPool;
 pub use compat::root::*;
-pub use host::{Conn, Host, Job, Listener, Load, Message, Pool, Socket, Stream, host};
+pub use host::{Conn, Host, Job, Listener, Load, Message, Pool, Socket, Stream, host, recent_ns};
 pub use limits::Memlock;
 pub use plan::Hardware;
 pub use plan::Layout;

@@ -79,6 +79,10 @@ impl Mailbox {
                 None => return false,
             }
             after_each();
+            // Cheaper than a `pop` that finds nothing.
+            if self.jobs.is_empty() {
+                return false;
+            }
         }
         true
     }

@@ -183,10 +183,6 @@ impl Host for PortableHost {
         self.ctx.stalls.now_ns()
     }
 
-    fn recent_ns(&self) -> u64 {
-        self.ctx.stalls.recent_ns()
-    }
-
     fn wall_ms(&self) -> i64 {
         clock::wall_ms()
     }

@@ -42,7 +42,7 @@ use self::driver::Driver;
 use self::event_loop::EventLoop;
 use self::file::RingDisk;
 pub use self::lanes::background_transfers_max;
-use self::tasks::CountedTask;
+
 use self::wakeups::Eventfd;
 use self::yields::YieldClass;
 use crate::affinity;
@@ -203,14 +203,11 @@ impl RingHost {
 
     #[track_caller]
     fn spawn_task(&self, class: Class, task: LocalFuture<'static, ()>) -> JoinHandle<()> {
-        let work = Work::of_caller();
         let event_loop = self.event_loop.clone();
-        let mut task = CountedTask::new(task, class, &event_loop.runnable);
+        let task = event_loop.tasks.add(task, class, Work::of_caller());
         let running = poll_fn(move |context| {
             let _panic_guard = event_loop.ctx.panic_guard();
-            let polled = task.poll(context);
-            event_loop.end_poll(class, work);
-            polled
+            task.run(context, |class, work| event_loop.end_poll(class, work))
         });
         spawn_local_into(running, self.queues.of(class)).expect(QUEUE).detach()
     }
@@ -239,10 +236,6 @@ impl Host for RingHost {
 
     fn now_ns(&self) -> u64 {
         self.ctx.stalls.now_ns()
-    }
-
-    fn recent_ns(&self) -> u64 {
-        self.ctx.stalls.recent_ns()
     }
 
     fn wall_ms(&self) -> i64 {
@@ -283,7 +276,7 @@ impl Host for RingHost {
     }
 
     fn send_message(&self, core: usize, message: Box<dyn Message>) -> bool {
-        self.event_loop.wakeups.send(core, Mail::Message(message), || self.recent_ns())
+        self.event_loop.wakeups.send(core, Mail::Message(message), crate::recent_ns)
     }
 
     fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64> {

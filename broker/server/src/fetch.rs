@@ -180,7 +180,7 @@ impl FetchService {
 
     fn new_fetcher(&self) -> Box<Fetcher> {
         let id = FetcherId { core: self.context.core, number: self.next_id.replace(self.next_id.get() + 1) };
-        Box::new(Fetcher::new(id, self.context.cores))
+        Box::new(Fetcher::new(id))
     }
 
     /// Returns a fetcher's inbox and whether it is new, in which case reports may have been lost.

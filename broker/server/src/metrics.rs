@@ -204,8 +204,11 @@ impl Metrics {
     }
 
     /// Counts an error code in a response, unless it is NONE.
+    #[inline]
     pub(crate) fn count_error(&self, api: ApiKey, error: ErrorCode) {
-        self.count_errors(api, error, 1);
+        if error.is_err() {
+            self.count_errors(api, error, 1);
+        }
     }
 
     pub(crate) fn count_errors(&self, api: ApiKey, error: ErrorCode, count: u64) {

@@ -4,6 +4,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
@@ -18,10 +19,18 @@ use crate::workload::ENTRIES_PER_CHECK;
 use planner::Assignments;
 
 /// Identifies a partition by its topic's id, which unlike the name is never reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PartitionId {
     pub(crate) topic: Uuid,
     pub(crate) index: i32,
+}
+
+/// The derived one hashes the topic id as a slice with a length, which takes twice as long.
+impl Hash for PartitionId {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u128(u128::from_ne_bytes(self.topic.0));
+        state.write_i32(self.index);
+    }
 }
 
 impl PartitionId {

@@ -18,19 +18,19 @@ use slab::Slab;
 
 use crate::context::CoreContext;
 use crate::coordinator::Coordinators;
-use crate::flight_recorder::request::AppendTrace;
+
 use crate::mailbox;
 use crate::partition::append::ProduceOutcome;
 use crate::partition::append::sequence_gaps::{BatchId, UNKNOWN_PARTITION};
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
-use crate::spares::Spares;
+use crate::spares::{Reusable, Spares};
 
 mod appends;
 mod batch;
 mod outline;
 mod responders;
-mod trace;
+
 mod txn_verifier;
 
 use appends::Appends;
@@ -49,11 +49,10 @@ pub(crate) struct ProduceService {
     /// The batches that have been sent to other cores or held for a move.
     remote: RefCell<Slab<RemoteBatch>>,
     responders: Responders,
-    /// The batches of the request that is being built.
+    /// The batches for other cores of the request that is being built.
     building: RefCell<BatchesByCore>,
-    spare_outlines: Spares<Box<Outline>>,
+    spare_requests: Spares<Box<RequestState>>,
     spare_batches: Spares<Box<Batch>>,
-    spare_appends: Spares<Box<Appends>>,
 }
 
 enum RemoteBatch {
@@ -85,9 +84,8 @@ impl ProduceService {
             remote: RefCell::default(),
             responders: Responders::default(),
             building: RefCell::new(building),
-            spare_outlines: Spares::default(),
+            spare_requests: Spares::default(),
             spare_batches: Spares::default(),
-            spare_appends: Spares::default(),
         }
     }
 
@@ -156,17 +154,41 @@ impl Message for Batch {
     }
 }
 
+/// What a request keeps until its response.
+#[derive(Default)]
+struct RequestState {
+    outline: Outline,
+    /// The partitions of this core that have no outcome yet.
+    own: Batch,
+    appends: Appends,
+}
+
+impl Reusable for Box<RequestState> {
+    fn clear(&mut self) {
+        self.outline.clear();
+        self.own.entries.clear();
+        self.appends.clear();
+    }
+
+    fn memory_bytes(&self) -> usize {
+        size_of::<RequestState>()
+            + self.outline.memory_bytes()
+            + self.own.entries.memory_bytes()
+            + self.appends.memory_bytes()
+    }
+}
+
 /// Collects a request's partitions, in request order. It must be started before the next one is created.
 pub(crate) struct RequestBuilder<'a> {
     service: &'a Rc<ProduceService>,
-    outline: Box<Outline>,
+    state: Box<RequestState>,
     has_shared_refusal: bool,
 }
 
 impl<'a> RequestBuilder<'a> {
     pub(crate) fn new(service: &'a Rc<ProduceService>) -> Self {
         assert!(service.building.borrow().batches.is_empty(), "one request is built at a time");
-        Self { service, outline: service.spare_outlines.take(), has_shared_refusal: false }
+        Self { service, state: service.spare_requests.take(), has_shared_refusal: false }
     }
 
     #[cold]
@@ -183,42 +205,47 @@ impl<'a> RequestBuilder<'a> {
             (0..self.service.context.cores)
                 .for_each(|core| self.add(core, UNKNOWN_PARTITION, records.clone()));
         }
-        self.outline.partitions.push((index, ProduceOutcome::rejected(error)));
+        self.state.outline.partitions.push((index, ProduceOutcome::rejected(error)));
     }
 
     pub(crate) fn append(&mut self, id: PartitionId, records: Bytes) {
         let context = &self.service.context;
         self.add(context.placement.route(id).unwrap_or(context.cores), id, records);
         // Replaced by the entry's outcome, unless the entry is held until the deadline.
-        self.outline.partitions.push((id.index, ProduceOutcome::rejected(ErrorCode::REQUEST_TIMED_OUT)));
+        self.state
+            .outline
+            .partitions
+            .push((id.index, ProduceOutcome::rejected(ErrorCode::REQUEST_TIMED_OUT)));
     }
 
     pub(crate) fn end_topic(&mut self, key: TopicKey<'_>) {
-        self.outline.end_topic(key);
+        self.state.outline.end_topic(key);
     }
 
-    fn add(&self, core: usize, id: PartitionId, records: Bytes) {
+    fn add(&mut self, core: usize, id: PartitionId, records: Bytes) {
+        let entry = Entry::new(self.state.outline.partitions.len(), id, records);
+        if core == self.service.context.core {
+            return self.state.own.entries.push(entry);
+        }
         let BatchesByCore { positions, batches } = &mut *self.service.building.borrow_mut();
         let position = *positions[core].get_or_insert_with(|| {
             batches.push((core, self.service.spare_batches.take()));
             batches.len() - 1
         });
-        batches[position].1.entries.push(Entry::new(self.outline.partitions.len(), id, records));
+        batches[position].1.entries.push(entry);
     }
 
     /// The ordered part of the request: when this returns, all records are in their logs, in their cores'
     /// mailboxes or held for a move.
     pub(crate) fn start(self, params: &ProduceParams) -> Request {
-        let Self { service, mut outline, .. } = self;
-        let CoreContext { core: own_core, cores, mailbox, .. } = &*service.context;
-        let mut own = None;
+        let Self { service, mut state, .. } = self;
+        let RequestState { outline, own, appends } = &mut *state;
+        let CoreContext { cores, mailbox, .. } = &*service.context;
         let mut held = None;
         let BatchesByCore { positions, batches } = &mut *service.building.borrow_mut();
         while let Some((core, mut batch)) = batches.pop() {
             positions[core] = None;
-            if core == *own_core {
-                own = Some(batch);
-            } else if core == *cores {
+            if core == *cores {
                 let key = service.expect_back(&mut batch, params);
                 outline.remote.insert(0, key);
                 held = Some((key, params.deadline_ns));
@@ -229,11 +256,11 @@ impl<'a> RequestBuilder<'a> {
                 service.send_batch(core, batch);
             }
         }
-        let local = own.map(|mut batch| {
+        if !own.entries.is_empty() {
             mailbox.record_local_work();
-            (Appends::start(service, &mut batch, params), batch)
-        });
-        Request { service: service.clone(), outline: Some(outline), local, held, trace: None }
+            appends.start(service, own, params);
+        }
+        Request { service: service.clone(), state: Some(state), held }
     }
 }
 
@@ -241,69 +268,45 @@ impl<'a> RequestBuilder<'a> {
 pub(crate) struct Request {
     service: Rc<ProduceService>,
     /// `None` while it is being dropped.
-    outline: Option<Box<Outline>>,
-    local: Option<(Box<Appends>, Box<Batch>)>,
+    state: Option<Box<RequestState>>,
     /// The key and the deadline of a batch that was held for a move. It is awaited last.
     held: Option<(usize, u64)>,
-    /// Of the batch that finished last, if it was slow.
-    trace: Option<Box<AppendTrace>>,
 }
 
 impl Request {
     /// Waits for one outcome per partition. A connection awaits its requests in order, which `timer` relies
     /// on. Other cores apply the deadline to their own batches.
-    pub(crate) fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<()> {
-        if let Some((appends, batch)) = &mut self.local {
-            ready!(appends.poll(batch, timer, &|id| self.service.is_replaced(id), context));
+    pub(crate) fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<&mut Outline> {
+        let service = &self.service;
+        let RequestState { outline, own, appends } =
+            &mut **self.state.as_mut().expect("a request has its state");
+        if !own.entries.is_empty() {
+            ready!(appends.poll(own, timer, &|id| service.is_replaced(id), context));
+            appends.finish(own, service);
+            outline.collect(own);
         }
-        if let Some((appends, mut batch)) = self.local.take() {
-            appends.finish(&mut batch, &self.service);
-            self.collect(batch);
-        }
-        while let Some(&key) = self.outline().remote.last() {
-            let Poll::Ready(batch) = self.service.poll_remote(key, context) else {
+        while let Some(&key) = outline.remote.last() {
+            let Poll::Ready(mut batch) = service.poll_remote(key, context) else {
                 return match self.held {
-                    Some((held, deadline_ns)) if held == key => timer.poll_until(deadline_ns, context),
+                    Some((held, deadline_ns)) if held == key => {
+                        timer.poll_until(deadline_ns, context).map(|()| outline)
+                    }
                     _ => Poll::Pending,
                 };
             };
-            self.outline_mut().remote.pop();
-            self.service.context.mailbox.add_spent_ns(batch.spent_ns);
-            self.collect(batch);
+            outline.remote.pop();
+            service.context.mailbox.add_spent_ns(batch.spent_ns);
+            outline.collect(&mut batch);
+            service.spare_batches.put(batch);
         }
-        Poll::Ready(())
-    }
-
-    pub(crate) fn outline(&self) -> &Outline {
-        self.outline.as_ref().expect("a request has its outline")
-    }
-
-    fn outline_mut(&mut self) -> &mut Outline {
-        self.outline.as_mut().expect("a request has its outline")
-    }
-
-    pub(crate) fn take_trace(&mut self) -> Option<Box<AppendTrace>> {
-        self.trace.take()
-    }
-
-    fn collect(&mut self, mut batch: Box<Batch>) {
-        if let Some(trace) = batch.trace.take()
-            && self.trace.as_ref().is_none_or(|last| trace.ended_ns() > last.ended_ns())
-        {
-            self.trace = Some(trace);
-        }
-        let partitions = &mut self.outline_mut().partitions;
-        for entry in batch.entries.iter_mut().filter(|it| it.id != UNKNOWN_PARTITION) {
-            std::mem::swap(&mut partitions[entry.position].1, &mut entry.outcome);
-        }
-        self.service.spare_batches.put(batch);
+        Poll::Ready(outline)
     }
 }
 
 impl Drop for Request {
     fn drop(&mut self) {
-        let Some(outline) = self.outline.take() else { return };
-        outline.remote.iter().for_each(|key| self.service.abandon(*key));
-        self.service.spare_outlines.put(outline);
+        let Some(state) = self.state.take() else { return };
+        state.outline.remote.iter().for_each(|key| self.service.abandon(*key));
+        self.service.spare_requests.put(state);
     }
 }

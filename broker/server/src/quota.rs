@@ -77,9 +77,14 @@ struct ClientLimits {
 
 impl ConnectionQuota {
     /// Returns how much longer the connection stays muted.
+    #[inline]
     pub(crate) fn muted_for(&self) -> Option<Duration> {
-        let until_ns = self.muted_until_ns.get();
-        let remaining_ns = if until_ns == 0 { 0 } else { until_ns.saturating_sub(host().now_ns()) };
+        if self.muted_until_ns.get() == 0 { None } else { self.remaining_mute() }
+    }
+
+    #[cold]
+    fn remaining_mute(&self) -> Option<Duration> {
+        let remaining_ns = self.muted_until_ns.get().saturating_sub(host().now_ns());
         if remaining_ns == 0 {
             self.muted_until_ns.set(0);
         }

@@ -30,7 +30,7 @@ SLOWDOWN = 50
 # By the core of the clients' connections. The partition is on core 1.
 PLACES = {"same core": 1, "across cores": 0}
 CALLS = {
-    "task polls": r"^glommio::task::raw::RawTask<.*>::run\b",
+    "task polls": r"^reactor::ring::tasks::Task::poll$",
     "allocations": r"^mi_(m|z|re)alloc_aligned$",
 }
 ROWS = ["instructions", *CALLS, "clock reads", "system calls", "wakeups", "bytes copied"]

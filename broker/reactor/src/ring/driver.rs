@@ -235,8 +235,12 @@ impl Driver {
     pub(super) fn transfer(self: &Rc<Self>, transfer: Transfer) -> Pending {
         let (lane, bytes) = (transfer.lane(), transfer.bytes());
         let key = self.insert(Operand::Transfer(transfer));
-        self.state.borrow_mut().lanes.enqueue(lane, key, bytes);
-        self.start_waiting(lane);
+        let may_start = self.state.borrow_mut().lanes.admit(lane, key, bytes);
+        if may_start {
+            self.start(key)
+        } else {
+            self.start_waiting(lane)
+        }
         Pending { driver: self.clone(), key, cancel: false }
     }
 
@@ -316,8 +320,8 @@ impl Driver {
     /// Reaps completions, and starts the writes whose pause has ended.
     #[inline]
     pub(super) fn reap(&self) {
-        if self.posted() > 0 {
-            self.reap_all();
+        if self.reap_posted() >= POSTED_PER_CALL {
+            self.reap_burst();
         }
         if self.state.borrow().lanes.resume_ns().is_some() {
             self.resume_writes();
@@ -326,12 +330,17 @@ impl Driver {
 
     /// Only a burst takes system calls: its last event would otherwise wait for a round of the event loop per
     /// [`POSTED_PER_CALL`] earlier ones.
-    fn reap_all(&self) {
-        while self.reap_posted() >= POSTED_PER_CALL {
+    #[cold]
+    fn reap_burst(&self) {
+        loop {
             let (ring, flags) = (self.ring.borrow(), EnterFlags::GETEVENTS.bits());
             // SAFETY: the call submits nothing and has no argument.
             if let Err(error) = unsafe { ring.submitter().enter::<libc::sigset_t>(0, 0, flags, None) } {
                 assert!(is_transient(&error), "{RING_FAILED}: {}", explain_error(error));
+            }
+            drop(ring);
+            if self.reap_posted() < POSTED_PER_CALL {
+                return;
             }
         }
     }
@@ -351,10 +360,15 @@ impl Driver {
 
     /// Returns the number of completions.
     fn reap_posted(&self) -> usize {
-        let mut count = 0;
-        loop {
-            let next = self.ring.borrow_mut().completion().next();
-            let Some(completion) = next else { return count };
+        let (mut count, mut is_last) = (0, false);
+        while !is_last {
+            let next = {
+                let mut ring = self.ring.borrow_mut();
+                let mut queue = ring.completion();
+                is_last = queue.len() <= 1;
+                queue.next()
+            };
+            let Some(completion) = next else { break };
             count += 1;
             match completion.user_data() {
                 IGNORED => {}
@@ -370,6 +384,7 @@ impl Driver {
                 }
             }
         }
+        count
     }
 
     /// Submits queued entries and blocks the thread until there is a completion (a wakeup is one) or the
@@ -497,8 +512,11 @@ impl Driver {
             }
         };
         lanes.complete(lane, bytes);
+        let has_waiting = lanes.has_waiting(lane);
         finish(state, key, result);
-        self.start_waiting(lane);
+        if has_waiting {
+            self.start_waiting(lane);
+        }
     }
 
     /// Blocks the thread until no transfer is in flight or queued.

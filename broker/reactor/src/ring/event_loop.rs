@@ -17,7 +17,7 @@ use storage::disk::Class;
 use storage::wait::Notifier;
 
 use super::driver::{Driver, RING_FAILED};
-use super::tasks::RunnableCount;
+use super::tasks::{RunnableCount, Tasks};
 use super::timers::Timers;
 use super::wakeups::DeferredWakeups;
 use super::yields::Yields;
@@ -38,6 +38,7 @@ pub(super) struct EventLoop {
     pub(super) driver: Rc<Driver>,
     pub(super) timers: Rc<Timers>,
     pub(super) yields: Rc<Yields>,
+    pub(super) tasks: Rc<Tasks>,
     pub(super) runnable: Arc<RunnableCount>,
     pub(super) wakeups: DeferredWakeups,
     busy_clock: BusyClock,
@@ -55,10 +56,12 @@ impl EventLoop {
     pub(super) fn new(ctx: Rc<CoreContext>, driver: Rc<Driver>, polls_in_kernel: bool) -> Self {
         let now_ns = ctx.stalls.start_slice();
         ctx.start_round();
+        let tasks = Tasks::new(ctx.mailbox().clone());
         Self {
             timers: Rc::default(),
             yields: Rc::new(Yields::new(ctx.plan.shares)),
-            runnable: RunnableCount::new(ctx.mailbox().clone()),
+            runnable: tasks.runnable.clone(),
+            tasks,
             wakeups: DeferredWakeups::new(ctx.shared.mailboxes.clone(), Some(driver.clone())),
             busy_clock: BusyClock::new(polls_in_kernel),
             spin_ns: ctx.plan.spin.as_nanos() as u64,
@@ -106,13 +109,17 @@ impl EventLoop {
             self.submit();
         }
         let worked_ns = self.now_ns();
+        let mut has_events = self.has_events();
         while !self.ctx.shared.is_stopping() {
-            self.ctx.start_round();
-            let has_jobs = self.ctx.run_jobs();
-            if self.collect_events(has_jobs) {
-                break;
+            if has_events {
+                self.ctx.start_round();
+                let has_jobs = self.ctx.run_jobs();
+                if self.collect_events(has_jobs) {
+                    break;
+                }
             }
             self.idle(worked_ns);
+            has_events = true;
         }
         self.polls_left.set(self.runnable.appends());
         if self.runnable.has_several_classes() || self.ctx.shared.is_stopping() {
@@ -120,6 +127,15 @@ impl EventLoop {
             self.switches.notify_all();
         }
         self.ctx.start_round();
+    }
+
+    /// Apart from timers and paused writes, which would end a sleep at once.
+    fn has_events(&self) -> bool {
+        self.runnable.any()
+            || self.yields.any()
+            || !self.ctx.mailbox().is_empty()
+            || self.driver.has_released_files()
+            || self.driver.posted() > 0
     }
 
     /// Returns whether a task is runnable.

@@ -24,6 +24,7 @@ use crate::core_context::CoreContext;
 use crate::dir_ops::{self, Span};
 use crate::file_system::Inline;
 use crate::fsyncs;
+use crate::host::recent_ns;
 use crate::offload::resident_buffer;
 
 pub(super) struct RingDisk {
@@ -405,7 +406,7 @@ impl WriteSlot for RingWriteSlot {
     fn start(&mut self, position: u64, data: Buffer, sync: Sync) {
         assert!(self.write.is_none(), "a slot has one write at a time");
         assert!(sync != Sync::Kernel && !data.is_empty(), "a slot makes direct writes");
-        self.durable_since_ns = (sync == Sync::Durable).then(|| self.ctx.stalls.recent_ns());
+        self.durable_since_ns = (sync == Sync::Durable).then(recent_ns);
         self.write = Some(match misaligned(position, data.as_ref()) {
             Some(error) => Write::Elsewhere(Box::pin(std::future::ready(Err(error)))),
             None => {
@@ -420,7 +421,7 @@ impl WriteSlot for RingWriteSlot {
         let written = ready!(self.poll_write(context));
         self.write = None;
         if let Some(since_ns) = self.durable_since_ns {
-            fsyncs::record(Duration::from_nanos(self.ctx.stalls.recent_ns() - since_ns));
+            fsyncs::record(Duration::from_nanos(recent_ns() - since_ns));
         }
         Poll::Ready(written)
     }

@@ -72,7 +72,29 @@ impl Lanes {
         }
     }
 
-    pub(super) fn enqueue(&mut self, lane: Lane, key: usize, bytes: usize) {
+    /// Returns true if the transfer may start at once, and queues it otherwise.
+    pub(super) fn admit(&mut self, lane: Lane, key: usize, bytes: usize) -> bool {
+        let queue = self.queues.get_mut(lane.dir).map(|queues| &mut queues[lane.kind as usize]);
+        match queue {
+            Some(queue)
+                if lane.kind != Kind::BackgroundWrite && queue.in_flight == 0 && queue.waiting.is_empty() =>
+            {
+                (queue.in_flight, queue.bytes) = (1, bytes);
+                self.transfers += 1;
+                true
+            }
+            _ => {
+                self.enqueue(lane, key, bytes);
+                false
+            }
+        }
+    }
+
+    pub(super) fn has_waiting(&self, lane: Lane) -> bool {
+        !self.queues[lane.dir][lane.kind as usize].waiting.is_empty()
+    }
+
+    fn enqueue(&mut self, lane: Lane, key: usize, bytes: usize) {
         if self.queues.len() <= lane.dir {
             self.queues.resize_with(lane.dir + 1, Default::default);
             self.pacings.resize_with(lane.dir + 1, Default::default);

@@ -17,6 +17,7 @@ use super::{STALL_NS, Stall, UNSEEN_PAUSE_NS, WORK, Work, report};
 use crate::budget::BUDGET_NS;
 use crate::busy::thread_cpu_ns;
 use crate::clock::Clock;
+use crate::host::set_recent_ns;
 
 /// Only a sleep of this length is checked for a late wakeup, which bounds the rate of checks.
 const CHECKED_SLEEP_NS: u64 = 2_000_000;
@@ -27,7 +28,7 @@ const BUSY_SLEEPS_MIN: u64 = 256;
 pub(crate) struct StallDetector {
     clock: Clock,
     slice_started_ns: Cell<u64>,
-    recent_ns: Cell<u64>,
+
     /// The last reading of the CPU time, and the length of all slices since.
     cpu_ns: Cell<u64>,
     awake_ns: Cell<u64>,
@@ -44,18 +45,8 @@ impl StallDetector {
     pub(crate) fn new(clock: Clock) -> Self {
         let (cpu_ns, awake_ns, polled_ns, run_queue, short_sleeps, file_token) = Default::default();
         let slice_started_ns = Cell::new(clock.now_ns());
-        let recent_ns = slice_started_ns.clone();
-        Self {
-            clock,
-            slice_started_ns,
-            recent_ns,
-            cpu_ns,
-            awake_ns,
-            polled_ns,
-            run_queue,
-            short_sleeps,
-            file_token,
-        }
+
+        Self { clock, slice_started_ns, cpu_ns, awake_ns, polled_ns, run_queue, short_sleeps, file_token }
     }
 
     /// Declares that the thread uses CPU time while it sleeps.
@@ -69,12 +60,9 @@ impl StallDetector {
 
     #[inline]
     pub(crate) fn now_ns(&self) -> u64 {
-        self.recent_ns.set(self.clock.now_ns());
-        self.recent_ns.get()
-    }
-
-    pub(crate) fn recent_ns(&self) -> u64 {
-        self.recent_ns.get()
+        let now_ns = self.clock.now_ns();
+        set_recent_ns(now_ns);
+        now_ns
     }
 
     pub(crate) fn is_budget_spent(&self) -> bool {

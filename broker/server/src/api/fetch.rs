@@ -15,12 +15,12 @@ use futures_util::pending;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::FetchRequestView;
-use reactor::host;
+use reactor::{host, recent_ns};
 
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
 use crate::fetch::allowance::Grant;
-use crate::fetch::fetcher::{FetchLimits, Fetcher, RoutingContext};
+use crate::fetch::fetcher::{ActiveFetch, FetchLimits, Fetcher, RoutingContext};
 use crate::fetch::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route, TopicRef};
 use crate::fetch::sessions::{FINAL_EPOCH, INITIAL_EPOCH, NewSession};
 use crate::fetch::{Admission, FetcherLease};
@@ -35,16 +35,16 @@ mod response;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     // The future has the ordered part too, because the parsed request borrows from its body.
-    let mut fetching = Box::pin(fetch(shard.clone(), caller.clone(), request));
+    let (shard, caller) = (shard.clone(), caller.clone());
+    let mut fetching = Box::pin(async move { fetch(&shard, &caller, &request).await });
     match fetching.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(reply) => reply,
         Poll::Pending => Reply::Later(fetching),
     }
 }
 
-async fn fetch(shard: Rc<Shard>, caller: Caller, request: Request<Bytes>) -> Reply {
-    let (shard, caller) = (&shard, &caller);
-    let Request { header, client_id, body } = &request;
+async fn fetch(shard: &Rc<Shard>, caller: &Caller, request: &Request<Bytes>) -> Reply {
+    let Request { header, client_id, body } = request;
     let parsed = match FetchRequestView::parse(body, header.version) {
         Ok(parsed) => parsed,
         Err(error) => return Reply::Close(CloseReason::Undecodable(error)),
@@ -67,7 +67,7 @@ async fn fetch(shard: Rc<Shard>, caller: Caller, request: Request<Bytes>) -> Rep
     // Behind other fetches, this one has been waiting for records too.
     if let Some(since_ns) = queued_ns {
         caller.fetch_state.tracer.start_wait(since_ns);
-        caller.fetch_state.tracer.end_wait(host().recent_ns());
+        caller.fetch_state.tracer.end_wait(recent_ns());
     }
     let admitted = match admission {
         Admission::Local(admitted) => admitted,
@@ -232,11 +232,26 @@ impl Fetch<'_> {
     /// Reads until `min_bytes` are available or the deadline passes. Returns false if the entire request
     /// is rejected.
     async fn read(&self, fetcher: &mut Fetcher, grant: Grant, deadline_ns: u64) -> bool {
+        let metadata_version = self.shard.fetch.metadata_version();
+        let (mut fetch, is_valid) = self.start(fetcher, grant, deadline_ns);
+        self.caller.quota_state.add_cpu_time(fetch.complete(&self.caller.timer).await);
+        drop(fetch);
+        if self.shard.fetch.metadata_version() != metadata_version {
+            fetcher.partitions.withhold_revoked(may_read(self.permissions(), self.is_follower()));
+        }
+        is_valid
+    }
+
+    fn start<'a>(
+        &'a self,
+        fetcher: &'a mut Fetcher,
+        grant: Grant,
+        deadline_ns: u64,
+    ) -> (ActiveFetch<'a>, bool) {
         let Self { shard, caller, request, .. } = self;
         let bytes_max =
             request.max_bytes.min(self.bytes_max()).min(grant.bytes_max.try_into().unwrap_or(i32::MAX));
         let isolation_is_known = matches!(request.isolation_level, 0 | 1);
-        let metadata_version = shard.fetch.metadata_version();
         // Kafka: an unknown isolation level is rejected, unless no partition is readable anyway.
         let is_rejected = self.route(fetcher, bytes_max < 0, !isolation_is_known) && !isolation_is_known;
         let limits = FetchLimits {
@@ -245,12 +260,7 @@ impl Fetch<'_> {
             reader: grant.reader,
             deadline_ns: if is_rejected { 0 } else { deadline_ns },
         };
-        let reading = fetcher.read(&shard.fetch, limits, &caller.fetch_state, &caller.timer);
-        caller.quota_state.add_cpu_time(reading.await);
-        if shard.fetch.metadata_version() != metadata_version {
-            fetcher.partitions.withhold_revoked(may_read(self.permissions(), self.is_follower()));
-        }
-        !is_rejected
+        (fetcher.start(&shard.fetch, limits, &caller.fetch_state), !is_rejected)
     }
 
     /// Authorizes and looks up the partitions that need it. Returns whether any of those is readable.

@@ -18,7 +18,7 @@ use protocol::produce::{
     ProducePartitionResponse, ProduceRequestView, ProduceResponseWriter, RecordErrorResponse,
 };
 use protocol::topic_key::TopicKey;
-use reactor::host;
+use reactor::recent_ns;
 
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
@@ -46,7 +46,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     };
     let acks = parsed.acks;
     let timeout_ms = u64::try_from(parsed.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
-    let started_ns = host().recent_ns();
+    let started_ns = recent_ns();
     let deadline_ns = started_ns + timeout_ms * 1_000_000;
     let builder = route(shard, caller, &request.client_id, &parsed, &body);
     let transactional_id = parsed.transactional_id.map(|id| String::from_utf8_lossy(id).into());
@@ -71,9 +71,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     let timer = caller.timer.clone();
     let meter = caller.meter.clone();
     Reply::Later(Box::pin(poll_fn(move |context| {
-        ready!(appends.poll(&timer, context));
-        meter.trace.set(appends.take_trace());
-        Poll::Ready(build_reply(&shard, &listener, &header, acks, appends.outline()))
+        let outline = ready!(appends.poll(&timer, context));
+        meter.trace.set(outline.take_trace());
+        Poll::Ready(build_reply(&shard, &listener, &header, acks, outline))
     })))
 }
 

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use reactor::host;
+use reactor::recent_ns;
 use storage::read_gate::Reader;
 
 use crate::memory::{Lane, Memory};
@@ -29,7 +29,7 @@ pub(crate) struct Grant {
 impl Allowance {
     pub(crate) fn grant(&self, memory: &Memory, is_follower: bool, bytes_min: usize) -> Grant {
         if self.was_last_served.take() {
-            self.is_prompt.set(host().recent_ns() < self.served_ns.get() + PROMPT_NS);
+            self.is_prompt.set(recent_ns() < self.served_ns.get() + PROMPT_NS);
         }
         let consumer = if self.is_prompt.get() { Reader::Consumer } else { Reader::SlowConsumer };
         let reader = if is_follower { Reader::Follower } else { consumer };
@@ -44,7 +44,7 @@ impl Allowance {
     }
 
     pub(crate) fn record_records(&self) {
-        self.served_ns.set(host().recent_ns());
+        self.served_ns.set(recent_ns());
         self.was_last_served.set(true);
     }
 }

@@ -4,15 +4,15 @@ use std::future::poll_fn;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 
-use reactor::host;
+use reactor::{host, recent_ns};
 
 use cluster::access::{Principal, UserGroups};
 use storage::read_gate::{Reader, Wait};
 
-use super::links::{LinkState, load_share, share};
-use super::messages::{Command, FetcherId, ReadCommand, Report, ReportKind};
+use super::links::{Link, LinkState, load_share, share};
+use super::messages::{Command, FetcherId, ReadCommand, ReportKind};
 use super::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route};
 use super::{ConnectionFetchState, FetchService, Inbox, send_command};
 use crate::memory::READ_WAIT_NS;
@@ -57,17 +57,17 @@ pub(crate) struct FetchLimits {
 }
 
 impl Fetcher {
-    pub(super) fn new(id: FetcherId, cores: usize) -> Self {
-        Self { id, partitions: CachedPartitions::new(cores), context: None, has_waited: false }
+    pub(super) fn new(id: FetcherId) -> Self {
+        Self { id, partitions: CachedPartitions::default(), context: None, has_waited: false }
     }
 
     #[cfg(test)]
     pub(crate) fn detached() -> Box<Self> {
-        Box::new(Self::new(FetcherId { core: 0, number: 0 }, 1))
+        Box::new(Self::new(FetcherId { core: 0, number: 0 }))
     }
 
     pub(super) fn watched_cores(&self) -> impl Iterator<Item = usize> {
-        self.partitions.links.0.iter().enumerate().filter(|(_, link)| link.sequence > 0).map(|(core, _)| core)
+        self.partitions.links.all().iter().filter(|link| link.sequence > 0).map(|link| link.core)
     }
 
     /// Resolves the partitions that need it, or all of them. Returns whether any of those is visible to the
@@ -86,15 +86,13 @@ impl Fetcher {
         self.partitions.route(mode, is_outdated, resolve)
     }
 
-    /// Reads until there is enough for a response or the wait ends. Returns the CPU time that the watches
-    /// used.
-    pub(crate) async fn read(
-        &mut self,
-        service: &Rc<FetchService>,
+    /// Sends the commands that a fetch needs.
+    pub(crate) fn start<'a>(
+        &'a mut self,
+        service: &'a Rc<FetchService>,
         limits: FetchLimits,
-        connection: &ConnectionFetchState,
-        timer: &Timer,
-    ) -> u64 {
+        connection: &'a ConnectionFetchState,
+    ) -> ActiveFetch<'a> {
         let (inbox, is_new) = service.inbox(self.id);
         let is_follower = self.context.as_ref().is_some_and(|context| context.mode.follower.is_some());
         let started_ns = host().now_ns();
@@ -115,36 +113,15 @@ impl Fetcher {
             load_rounds: 0,
             has_waited_for_memory: false,
             loading_cores: 0,
+            has_results: false,
             wakeup: None,
         };
         fetch.start(reads_all);
-        let mut is_over = false;
-        loop {
-            fetch.until_replied().await;
-            if fetch.fetcher.partitions.may_need_more_reads()
-                && (fetch.follow_moves() || fetch.load_deferred())
-            {
-                continue;
-            }
-            let partitions = &mut fetch.fetcher.partitions;
-            partitions.trim_to(limits.bytes_max);
-            let counted_bytes = partitions.links.counted_bytes();
-            let awaits_download = service.context.config.tiering.is_some()
-                && counted_bytes == 0
-                && partitions.awaits_download();
-            let bytes_min = limits.bytes_min.saturating_sub(counted_bytes);
-            let may_miss_records = partitions.bytes() == 0 && !is_follower;
-            if !is_over && (awaits_download || !partitions.has_enough(bytes_min)) {
-                is_over = !fetch.wait(fetch.deadline_ns(awaits_download), timer).await;
-            } else if !fetch.read_outdated(may_miss_records) {
-                break;
-            }
-        }
-        fetch.finish()
+        fetch
     }
 }
 
-struct ActiveFetch<'a> {
+pub(crate) struct ActiveFetch<'a> {
     fetcher: &'a mut Fetcher,
     service: &'a Rc<FetchService>,
     connection: &'a ConnectionFetchState,
@@ -159,25 +136,62 @@ struct ActiveFetch<'a> {
     load_rounds: usize,
     has_waited_for_memory: bool,
     loading_cores: usize,
+    /// Until a report has arrived, no partition has records.
+    has_results: bool,
     /// `None` until the fetch has waited.
     wakeup: Option<Wakeup>,
 }
 
 impl ActiveFetch<'_> {
+    /// Reads until there is enough for a response or the wait ends. Returns the CPU time that the watches
+    /// used.
+    pub(crate) async fn complete(&mut self, timer: &Timer) -> u64 {
+        let mut is_over = false;
+        loop {
+            poll_fn(|context| self.poll_replies(context)).await;
+            if self.has_results
+                && self.fetcher.partitions.may_need_more_reads()
+                && (self.follow_moves() || self.load_deferred())
+            {
+                continue;
+            }
+            let partitions = &mut self.fetcher.partitions;
+            let bytes = if self.has_results { partitions.trim_to(self.limits.bytes_max) } else { 0 };
+            let counted_bytes = partitions.links.counted_bytes();
+            let awaits_download = self.service.context.config.tiering.is_some()
+                && counted_bytes == 0
+                && partitions.awaits_download();
+            let has_enough = bytes + counted_bytes >= self.limits.bytes_min || partitions.is_complete();
+            if !is_over && (awaits_download || !has_enough) {
+                let deadline_ns = self.deadline_ns(awaits_download);
+                is_over = !self.start_wait(deadline_ns)
+                    || !poll_fn(|context| self.poll_wait(deadline_ns, timer, context)).await;
+            } else if !self.read_outdated(bytes == 0 && !self.is_follower) {
+                return self.finish();
+            }
+        }
+    }
+
+    fn links(&self) -> &[Link] {
+        self.fetcher.partitions.links.all()
+    }
+
     fn start(&mut self, reads_all: bool) {
         let (mut cores_in_use, notice_ns) = (0, self.follower_notice_ns());
         let all = self.fetcher.partitions.links.bytes_wanted();
-        for core in 0..self.service.context.cores {
-            let link = &mut self.fetcher.partitions.links.0[core];
+        for at in 0..self.links().len() {
+            let link = &mut self.fetcher.partitions.links.all_mut()[at];
+            let core = link.core;
             let is_in_use = link.partitions > 0;
-            let limits = (share(self.limits.bytes_max, link.bytes_wanted, all), self.counts_bytes);
-            let has_new_limits = is_in_use && limits != (link.bytes_max, link.counts_bytes);
-            link.is_fresh = false;
+            let limits =
+                (share(self.limits.bytes_max, link.bytes_wanted, all), self.counts_bytes, self.limits.reader);
+            let has_new_limits = is_in_use && limits != (link.bytes_max, link.counts_bytes, link.reader);
+            (link.is_fresh, link.is_ahead) = (false, false);
             cores_in_use += usize::from(is_in_use);
             let is_local = core == self.service.context.core;
             let is_overdue = self.is_follower && (is_local || self.started_ns - link.sent_ns >= notice_ns);
             let is_due = is_in_use && (reads_all || is_overdue || link.state != LinkState::Idle);
-            if is_due || has_new_limits || !link.confirm_changes() {
+            if is_due || has_new_limits || !link.changes.reads.is_empty() {
                 self.send_read(core);
             }
         }
@@ -192,17 +206,18 @@ impl ActiveFetch<'_> {
     }
 
     fn send_read(&mut self, core: usize) {
+        let changes = self.fetcher.partitions.take_changes(core);
         let links = &mut self.fetcher.partitions.links;
         let all = links.bytes_wanted();
-        let link = &mut links.0[core];
+        let link = &mut links[core];
         let bytes_max = share(self.limits.bytes_max, link.bytes_wanted, all);
         (link.sequence, link.bytes_max, link.state) = (link.sequence + 1, bytes_max, LinkState::Reading);
         (link.sent_ns, link.counts_bytes) = (self.started_ns, self.counts_bytes);
-        link.asked_ns = host().recent_ns();
+        (link.asked_ns, link.reader) = (recent_ns(), self.limits.reader);
         let command = ReadCommand {
             sequence: link.sequence,
             reply_to: self.service.context.core,
-            changes: link.take_changes(),
+            changes,
             reader: self.limits.reader,
             bytes_max,
             load_bytes_max: load_share(self.limits.bytes_max, link.bytes_wanted, all),
@@ -218,11 +233,11 @@ impl ActiveFetch<'_> {
     /// such a push with its next fetch.
     fn read_outdated(&mut self, includes_skipped: bool) -> bool {
         let mut is_any = false;
-        for core in 0..self.service.context.cores {
-            let link = &self.fetcher.partitions.links.0[core];
+        for at in 0..self.links().len() {
+            let link = &self.links()[at];
             let is_skipped = link.partitions > 0 && !link.is_fresh;
             if matches!(link.state, LinkState::Counting { .. }) || (includes_skipped && is_skipped) {
-                self.send_read(core);
+                self.send_read(link.core);
                 is_any = true;
             }
         }
@@ -234,9 +249,10 @@ impl ActiveFetch<'_> {
         if !self.fetcher.partitions.reroute_moved() {
             return false;
         }
-        for core in 0..self.service.context.cores {
-            if !self.fetcher.partitions.links.0[core].changes.reads.is_empty() {
-                self.send_read(core);
+        for at in 0..self.links().len() {
+            let link = &self.links()[at];
+            if !link.changes.reads.is_empty() {
+                self.send_read(link.core);
             }
         }
         true
@@ -250,13 +266,13 @@ impl ActiveFetch<'_> {
             return false;
         }
         self.load_rounds += 1;
-        for (core, link) in self.fetcher.partitions.links.0.iter_mut().enumerate() {
+        for link in self.fetcher.partitions.links.all_mut() {
             if !link.loads.is_empty() {
                 self.loading_cores += 1;
-                link.asked_ns = host().recent_ns();
+                link.asked_ns = recent_ns();
                 send_command(
                     self.service,
-                    core,
+                    link.core,
                     self.fetcher.id,
                     Command::Load(std::mem::take(&mut link.loads)),
                 );
@@ -274,19 +290,15 @@ impl ActiveFetch<'_> {
         is_planned
     }
 
-    async fn until_replied(&mut self) {
-        poll_fn(|context| {
-            while let Some(report) = self.inbox.reports.pop() {
-                self.receive(report);
-            }
-            let is_due = self.fetcher.partitions.links.0.iter().any(|link| link.state == LinkState::Reading);
-            if !is_due && self.loading_cores == 0 {
-                return Poll::Ready(());
-            }
-            self.inbox.reports.wake_on_push(context);
-            Poll::Pending
-        })
-        .await;
+    fn poll_replies(&mut self, context: &Context<'_>) -> Poll<()> {
+        while !self.inbox.reports.is_empty() {
+            self.receive_next();
+        }
+        if self.loading_cores == 0 && self.links().iter().all(|link| link.state != LinkState::Reading) {
+            return Poll::Ready(());
+        }
+        self.inbox.reports.wake_on_push(context);
+        Poll::Pending
     }
 
     /// Kafka: a fetch waits `remote.fetch.max.wait.ms` for remote records, however short its own wait is.
@@ -298,9 +310,9 @@ impl ActiveFetch<'_> {
         self.limits.deadline_ns.max(self.started_ns + wait.as_nanos() as u64)
     }
 
-    /// Waits for a push. Returns false if the fetch has to end instead.
-    async fn wait(&mut self, deadline_ns: u64, timer: &Timer) -> bool {
-        let (connection, now_ns) = (self.connection, host().recent_ns());
+    /// Returns false if the fetch has to end instead.
+    fn start_wait(&mut self, deadline_ns: u64) -> bool {
+        let (connection, now_ns) = (self.connection, recent_ns());
         if now_ns >= deadline_ns {
             if self.wakeup.is_some() {
                 self.trace_wakeup(Wakeup::Other, deadline_ns);
@@ -311,25 +323,23 @@ impl ActiveFetch<'_> {
         self.fetcher.has_waited = true;
         connection.tracer.start_wait(now_ns);
         self.arm();
-        let next_report = poll_fn(|context| {
-            if connection.poll_disconnected(context) || self.service.context.is_closing() {
-                return Poll::Ready(None);
-            }
-            if let Poll::Ready(report) = self.inbox.reports.poll_pop(context) {
-                return Poll::Ready(Some(report));
-            }
-            if connection.pipeline.interrupts() {
-                return Poll::Ready(None);
-            }
-            timer.poll_until(deadline_ns, context).map(|()| None)
-        });
-        let Some(report) = next_report.await else {
-            self.trace_wakeup(Wakeup::Other, deadline_ns);
-            return false;
-        };
-        self.trace_wakeup(Wakeup::Report, deadline_ns);
-        self.receive(report);
         true
+    }
+
+    /// Waits for a push. False if the fetch has to end instead.
+    fn poll_wait(&mut self, deadline_ns: u64, timer: &Timer, context: &mut Context<'_>) -> Poll<bool> {
+        let is_open = !self.connection.poll_disconnected(context) && !self.service.context.is_closing();
+        if is_open && !self.inbox.reports.is_empty() {
+            self.trace_wakeup(Wakeup::Report, deadline_ns);
+            self.receive_next();
+            return Poll::Ready(true);
+        }
+        if is_open && !self.connection.pipeline.interrupts() {
+            self.inbox.reports.wake_on_push(context);
+            ready!(timer.poll_until(deadline_ns, context));
+        }
+        self.trace_wakeup(Wakeup::Other, deadline_ns);
+        Poll::Ready(false)
     }
 
     fn arm(&mut self) {
@@ -341,8 +351,8 @@ impl ActiveFetch<'_> {
                 if bytes == 0 && partitions.awaits_download() { 1 } else { self.limits.bytes_min };
             partitions.links.threshold(bytes_min - bytes)
         });
-        for (core, link) in partitions.links.0.iter_mut().enumerate().filter(|(_, it)| it.partitions > 0) {
-            assert!(!link.is_ahead(), "a watch advances only past records that complete the fetch");
+        for link in partitions.links.all_mut().iter_mut().filter(|it| it.partitions > 0) {
+            assert!(!link.is_ahead, "a watch advances only past records that complete the fetch");
             let command = match (link.state, plan) {
                 (LinkState::Pending, None) => {
                     link.state = LinkState::Armed;
@@ -358,14 +368,16 @@ impl ActiveFetch<'_> {
                 }
                 _ => continue,
             };
-            send_command(self.service, core, self.fetcher.id, command);
+            send_command(self.service, link.core, self.fetcher.id, command);
         }
     }
 
-    fn receive(&mut self, report: Report) {
+    fn receive_next(&mut self) {
+        let report = self.inbox.reports.pop().expect("a report is queued");
+        self.has_results = true;
         self.spent_ns += report.spent_ns;
         self.trace_report(&report);
-        let link = &mut self.fetcher.partitions.links.0[report.core];
+        let link = &mut self.fetcher.partitions.links[report.core];
         let (state, is_fresh) = match report.kind {
             ReportKind::Loaded => {
                 self.loading_cores -= 1;
@@ -373,7 +385,7 @@ impl ActiveFetch<'_> {
             }
             _ if report.sequence != link.sequence => return,
             // These records would replace the ones before them. The next fetch reads them again.
-            _ if link.is_ahead() => {
+            _ if link.is_ahead => {
                 link.state = LinkState::Pending;
                 return;
             }
@@ -405,7 +417,7 @@ impl ActiveFetch<'_> {
         }
     }
 
-    fn finish(self) -> u64 {
+    fn finish(&self) -> u64 {
         self.inbox.cores_in_use.set(None);
         self.service.context.metrics.fetch_partition_visits.add(self.fetcher.partitions.changed_len() as u64);
         self.spent_ns

@@ -1,13 +1,19 @@
 //! A fetcher's view of its watch on each core, and the changes that it has yet to send there.
 
+use std::ops::{Index, IndexMut};
+
+use storage::read_gate::Reader;
+
 use super::messages::{Changes, Load, PartitionRead, Slot, Threshold};
 
-/// One link per core, indexed by core.
-#[derive(Debug)]
-pub(super) struct Links(pub(super) Vec<Link>);
+/// One link per core that has ever had a partition, so that a fetch costs nothing for the others. Sorted and
+/// indexed by core.
+#[derive(Debug, Default)]
+pub(super) struct Links(Vec<Link>);
 
 #[derive(Debug, Default)]
 pub(super) struct Link {
+    pub(super) core: usize,
     pub(super) changes: Changes,
     pub(super) loads: Vec<Load>,
     pub(super) partitions: usize,
@@ -26,42 +32,12 @@ pub(super) struct Link {
     pub(super) is_fresh: bool,
     /// As in the last command.
     pub(super) counts_bytes: bool,
-    /// The reads that the watch expects of the next fetch, because it has advanced.
-    assumed: Vec<(Slot, PartitionRead)>,
-    /// This many of the first reads in `changes` are as the watch assumed, and need no command.
-    confirmed: usize,
-}
-
-impl Link {
-    pub(super) fn assume(&mut self, reads: impl Iterator<Item = (Slot, PartitionRead)>) {
-        self.assumed.extend(reads);
-        self.assumed.sort_unstable_by_key(|(slot, _)| *slot);
-    }
-
-    /// Whether the watch's next push is about the fetch after the current one.
-    pub(super) fn is_ahead(&self) -> bool {
-        !self.assumed.is_empty()
-    }
-
-    /// Call when a fetch starts. Returns false if its changes, or their absence, need a command.
-    pub(super) fn confirm_changes(&mut self) -> bool {
-        let is_assumed = |(slot, change): &(Slot, Option<(PartitionRead, u64)>)| {
-            let found = self.assumed.binary_search_by_key(slot, |it| it.0);
-            found.is_ok_and(|at| change.is_some_and(|(read, _)| read == self.assumed[at].1))
-        };
-        let new = &self.changes.reads[self.confirmed..];
-        let is_confirmed = new.len() == self.assumed.len() && new.iter().all(is_assumed);
-        self.assumed.clear();
-        self.confirmed = self.changes.reads.len();
-        is_confirmed && self.confirmed <= self.partitions + HELD_CHANGES_MAX
-    }
-
-    /// For a read command.
-    pub(super) fn take_changes(&mut self) -> Changes {
-        self.assumed.clear();
-        self.confirmed = 0;
-        std::mem::take(&mut self.changes)
-    }
+    pub(super) reader: Reader,
+    /// The watch has advanced during the current fetch, so its next push is about the fetch after that.
+    pub(super) is_ahead: bool,
+    /// The slots past whose records the watch has advanced since the last read command. That withdraws its
+    /// assumptions, so it has to repeat their reads.
+    pub(super) advanced: Vec<Slot>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -80,8 +56,12 @@ pub(super) enum LinkState {
 }
 
 impl Links {
-    pub(super) fn new(cores: usize) -> Self {
-        Self((0..cores).map(|_| Link::default()).collect())
+    pub(super) fn all(&self) -> &[Link] {
+        &self.0
+    }
+
+    pub(super) fn all_mut(&mut self) -> &mut [Link] {
+        &mut self.0
     }
 
     /// Replaces the read of a slot.
@@ -92,9 +72,6 @@ impl Links {
         after: Option<PartitionRead>,
         order: u64,
     ) {
-        if before == after {
-            return;
-        }
         if let Some(before) = before {
             let link = self.link_for(&before);
             link.partitions -= 1;
@@ -157,7 +134,30 @@ impl Links {
     }
 
     fn link_for(&mut self, read: &PartitionRead) -> &mut Link {
-        &mut self.0[read.core]
+        let at = self.position(read.core).unwrap_or_else(|at| {
+            self.0.insert(at, Link { core: read.core, ..Link::default() });
+            at
+        });
+        &mut self.0[at]
+    }
+
+    fn position(&self, core: usize) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&core, |link| link.core)
+    }
+}
+
+impl Index<usize> for Links {
+    type Output = Link;
+
+    fn index(&self, core: usize) -> &Link {
+        &self.0[self.position(core).expect("the core has had a partition")]
+    }
+}
+
+impl IndexMut<usize> for Links {
+    fn index_mut(&mut self, core: usize) -> &mut Link {
+        let at = self.position(core).expect("the core has had a partition");
+        &mut self.0[at]
     }
 }
 
@@ -176,8 +176,6 @@ pub(super) fn load_share(bytes_max: usize, wanted: u64, all: u64) -> usize {
     usize::try_from(share).expect("a share is at most bytes_max")
 }
 
-/// Beyond one per partition. It limits the memory of confirmed changes.
-const HELD_CHANGES_MAX: usize = 32;
 /// The default limit of a partition.
 const SHARE_MIN: usize = 1 << 20;
 

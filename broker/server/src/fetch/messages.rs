@@ -177,6 +177,10 @@ impl<T> Queue<T> {
         self.wake();
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.messages.borrow().is_empty()
+    }
+
     pub(super) fn any(&self, predicate: impl Fn(&T) -> bool) -> bool {
         self.messages.borrow().iter().any(predicate)
     }
@@ -188,11 +192,11 @@ impl<T> Queue<T> {
 
     #[inline]
     pub(super) fn poll_pop(&self, context: &Context<'_>) -> Poll<T> {
-        if let Some(message) = self.pop() {
-            return Poll::Ready(message);
+        if self.is_empty() {
+            self.wake_on_push(context);
+            return Poll::Pending;
         }
-        self.wake_on_push(context);
-        Poll::Pending
+        self.pop().map_or(Poll::Pending, Poll::Ready)
     }
 
     pub(super) fn wake_on_push(&self, context: &Context<'_>) {

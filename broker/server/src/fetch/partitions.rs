@@ -16,7 +16,7 @@ use storage::read_gate::{Claim, Wait};
 
 use super::links::Links;
 use super::loads::LoadPlan;
-use super::messages::{Load, PartitionRead, Slot};
+use super::messages::{Changes, Load, PartitionRead, Slot};
 use crate::partition::batch_headers::next_offset;
 use crate::partition::read::{FetchedData, PartitionFetch, truncate_to_batches};
 use crate::placement::PartitionId;
@@ -104,9 +104,11 @@ struct CachedPartition {
     /// The topic id has resolved to a topic at some time in this session.
     was_known: bool,
     is_changed: bool,
+    /// The offset in `read` is the one that the watch assumes. No command has told it of that, or of `order`.
+    is_advanced: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct CachedPartitions {
     /// Indexed by slot, including free slots.
     entries: Vec<CachedPartition>,
@@ -127,23 +129,6 @@ pub(crate) struct CachedPartitions {
 }
 
 impl CachedPartitions {
-    pub(super) fn new(cores: usize) -> Self {
-        let (entries, free, slots, changed, response, moved) = Default::default();
-        let links = Links::new(cores);
-        Self {
-            entries,
-            free,
-            slots,
-            changed,
-            response,
-            moved,
-            next_order: 0,
-            is_rotating: false,
-            readable_peak: 0,
-            links,
-        }
-    }
-
     pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
@@ -279,6 +264,7 @@ impl CachedPartitions {
             last_sent: NOTHING_SENT,
             was_known: false,
             is_changed: true,
+            is_advanced: false,
         };
         match self.entries.get_mut(slot as usize) {
             Some(free) => *free = entry,
@@ -324,7 +310,7 @@ impl CachedPartitions {
         let entry = &mut self.entries[slot as usize];
         entry.order = self.next_order;
         self.next_order += 1;
-        self.links.reorder(slot, entry.read.as_ref(), entry.order);
+        self.links.reorder(slot, entry.read.as_ref().filter(|_| !entry.is_advanced), entry.order);
     }
 
     /// Queues the request's changes for the watches. `resolve` is called for new and rejected partitions, or
@@ -350,7 +336,10 @@ impl CachedPartitions {
             let read = route.map(|route| entry.to_read(route, mode, std::mem::take(&mut rejects_next)));
             entry.set_read(slot, read, &mut self.links);
         }
-        self.readable_peak = self.readable_peak.max(self.links.0.iter().map(|link| link.partitions).sum());
+        if self.entries.len() > self.readable_peak {
+            self.readable_peak =
+                self.readable_peak.max(self.links.all().iter().map(|link| link.partitions).sum());
+        }
         is_any_visible
     }
 
@@ -381,14 +370,36 @@ impl CachedPartitions {
         Some(self.entries.get(slot as usize)?.read?.id)
     }
 
-    /// Notes that the watch on `core` has advanced past `results`.
+    /// Notes that the watch on `core` has advanced past `results`. A fetch that continues after them changes
+    /// no read, and so needs no command.
     pub(super) fn record_advance(&mut self, core: usize, results: &[(Slot, FetchedData)]) {
-        let next_read = |(slot, result): &(Slot, FetchedData)| {
-            let mut read = self.entries[*slot as usize].read.expect("a watch reads only routed partitions");
+        let link = &mut self.links[core];
+        link.is_ahead = true;
+        for (slot, result) in results.iter().filter(|(_, it)| it.bytes > 0) {
+            let entry = &mut self.entries[*slot as usize];
+            let read = entry.read.as_mut().expect("a watch reads only routed partitions");
             read.request.offset = result.end_for(&read.request);
-            (*slot, read)
-        };
-        self.links.0[core].assume(results.iter().filter(|(_, it)| it.bytes > 0).map(next_read));
+            if !std::mem::replace(&mut entry.is_advanced, true) {
+                link.advanced.push(*slot);
+            }
+        }
+    }
+
+    /// The changes for a read command to `core`. They take its watch back to the client's offsets.
+    pub(super) fn take_changes(&mut self, core: usize) -> Changes {
+        let link = &mut self.links[core];
+        link.is_ahead = false;
+        for slot in link.advanced.drain(..) {
+            let entry = &mut self.entries[slot as usize];
+            let offset = entry.read_offset();
+            if let Some(read) = entry.read.as_mut().filter(|it| it.core == core)
+                && std::mem::take(&mut entry.is_advanced)
+            {
+                read.request.offset = offset;
+                link.changes.reads.push((slot, Some((*read, entry.order))));
+            }
+        }
+        std::mem::take(&mut link.changes)
     }
 
     /// False if no partition has moved, and every result has all that it could have.
@@ -403,7 +414,8 @@ impl CachedPartitions {
         while let Some((slot, core)) = self.moved.pop() {
             let entry = &mut self.entries[slot as usize];
             if let Some(read) = entry.read {
-                entry.set_read(slot, Ok(PartitionRead { core, ..read }), &mut self.links);
+                let request = PartitionFetch { offset: entry.read_offset(), ..read.request };
+                entry.set_read(slot, Ok(PartitionRead { core, request, ..read }), &mut self.links);
             }
         }
         is_any
@@ -417,7 +429,7 @@ impl CachedPartitions {
             && self.bytes() == 0
         {
             let bytes_max = bytes_max.min(read.bytes_max.unwrap_or(0));
-            self.links.0[read.core].loads.push(Load { slot, bytes_max, is_first: true, wait: wait() });
+            self.links[read.core].loads.push(Load { slot, bytes_max, is_first: true, wait: wait() });
             return true;
         }
         false
@@ -437,7 +449,7 @@ impl CachedPartitions {
             if let CachedPartition { read: Some(read), result, .. } = &self.entries[slot as usize]
                 && let Some(load) = plan.add(slot, result, read.bytes_max.unwrap_or(0))
             {
-                self.links.0[read.core].loads.push(load);
+                self.links[read.core].loads.push(load);
                 is_any = true;
             }
         }
@@ -445,22 +457,23 @@ impl CachedPartitions {
     }
 
     /// Trims the results to the response's limit. Each core applied the limits separately, so together they
-    /// may have read too much, and only one batch may exceed its partition's limit.
-    pub(super) fn trim_to(&mut self, bytes_max: usize) {
+    /// may have read too much, and only one batch may exceed its partition's limit. Returns [`Self::bytes`].
+    pub(super) fn trim_to(&mut self, bytes_max: usize) -> usize {
         self.sort_changed();
-        let (mut remaining, mut has_records) = (bytes_max, false);
+        let mut bytes = 0;
         for &slot in &self.changed {
             let CachedPartition { result, requested, .. } = &mut self.entries[slot as usize];
+            let remaining = bytes_max.saturating_sub(bytes);
             let limit = remaining.min(usize::try_from(requested.max_bytes).unwrap_or(0));
-            if result.bytes > limit && has_records {
+            if result.bytes > limit && bytes > 0 {
                 result.bytes = truncate_to_batches(&mut result.parts, limit);
                 result.next_offset = next_offset(&result.parts);
                 result.is_limited = limit > 0 || remaining == 0;
             }
             result.is_limited |= result.deferred.is_some() && requested.max_bytes > 0;
-            has_records |= result.bytes > 0;
-            remaining = remaining.saturating_sub(result.bytes);
+            bytes += result.bytes;
         }
+        bytes
     }
 
     /// Whether the fetch can complete. Kafka: a client that reads old records does not wait, whatever its
@@ -540,12 +553,19 @@ impl CachedPartitions {
         self.response.iter().map(|slot| &self.entries[*slot as usize].key)
     }
 
-    /// The consecutive partitions of one topic that start at this index of the response.
-    #[inline]
-    pub(crate) fn topic_run(&self, first: usize) -> Option<Range<usize>> {
-        let topic_of = |slot: &Slot| &self.entries[*slot as usize].key.topic;
-        let (head, rest) = self.response[first..].split_first()?;
-        Some(first..first + 1 + rest.iter().take_while(|slot| topic_of(slot) == topic_of(head)).count())
+    /// The number of runs of consecutive partitions of one topic in the response.
+    pub(crate) fn topic_runs(&self) -> usize {
+        self.response.chunk_by(|a, b| self.have_same_topic(*a, *b)).count()
+    }
+
+    /// The run that starts at this index of the response.
+    pub(crate) fn topic_run(&self, first: usize) -> Range<usize> {
+        let rest = self.response[first + 1..].iter();
+        first..first + 1 + rest.take_while(|slot| self.have_same_topic(self.response[first], **slot)).count()
+    }
+
+    fn have_same_topic(&self, one: Slot, other: Slot) -> bool {
+        self.entries[one as usize].key.topic == self.entries[other as usize].key.topic
     }
 
     /// The offset from which each partition of the response was read.
@@ -615,8 +635,10 @@ impl CachedPartition {
     }
 
     fn set_read(&mut self, slot: Slot, read: Result<PartitionRead, Rejection>, links: &mut Links) {
-        links.replace(slot, self.read, read.ok(), self.order);
-        self.read = read.ok();
+        if self.read.as_ref() != read.as_ref().ok() {
+            links.replace(slot, self.read, read.ok(), self.order);
+            (self.read, self.is_advanced) = (read.ok(), false);
+        }
         match read {
             Ok(_) => {}
             Err(Rejection::Hidden(error)) => {

@@ -1,7 +1,7 @@
 //! One read pass over some partitions of a core, within a byte budget. Disk reads run concurrently.
 
 use std::future::poll_fn;
-use std::task::Poll;
+use std::task::{Context, Poll, Waker};
 
 use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
@@ -53,7 +53,7 @@ impl ReadPass {
 
     /// Starts a read without waiting for it. The first partition with records returns its entire first batch,
     /// even above the limit. A `load` has its own limits.
-    pub(super) async fn read(
+    pub(super) fn read(
         &mut self,
         slot: Slot,
         subscription: &Subscription,
@@ -73,7 +73,8 @@ impl ReadPass {
         let results = match outcome {
             ReadResult::Now(results) => results,
             ReadResult::Later(mut reading) => {
-                match poll_fn(|context| Poll::Ready(reading.as_mut().poll(context))).await {
+                // It gets its waker when the pass next waits.
+                match reading.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
                     Poll::Ready(results) => results,
                     Poll::Pending => {
                         let reserved = partition.bytes_from(request.offset, limit.unwrap_or(0));
@@ -96,6 +97,14 @@ impl ReadPass {
         self.bytes_left == self.bytes_max && !self.has_records
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        !self.running.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.running.len() >= CONCURRENT_READS_MAX
+    }
+
     pub(super) async fn until_fewer_than(&mut self, count: usize) {
         if self.running.len() < count {
             return;
@@ -114,9 +123,9 @@ impl ReadPass {
         .await;
     }
 
-    /// Waits for all reads and returns their results in call order.
-    pub(super) async fn finish(mut self, timing: &mut Timing) -> Vec<(Slot, FetchedData)> {
-        self.until_fewer_than(1).await;
+    /// Returns the results in call order.
+    pub(super) fn finish(self, timing: &mut Timing) -> Vec<(Slot, FetchedData)> {
+        assert!(!self.is_running(), "all reads have ended");
         timing.awaited = self.awaited.or(timing.awaited);
         self.results
     }

@@ -8,7 +8,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
-use reactor::host;
+use reactor::{host, recent_ns};
+use slab::Slab;
 
 use foldhash::fast::FixedState;
 use protocol::error_code::ErrorCode;
@@ -26,26 +27,31 @@ use crate::partition::subscribers::{Subscription, Tally};
 use crate::replication::throttles::ThrottleSide;
 use reactor::timeout::now_ms;
 
+/// A partition's place in its watch. An outdated key causes at most a needless visit.
+type Key = u32;
+
 struct Watch {
     service: Rc<FetchService>,
     id: FetcherId,
-    watched: HashMap<Slot, WatchedPartition, FixedState>,
+    watched: Slab<WatchedPartition>,
+    keys: HashMap<Slot, Key, FixedState>,
     ready: Rc<ReadyList>,
-    /// The slots to visit, with their positions in the serving order.
-    pending: Vec<(u64, Slot)>,
-    /// Scratch space for the slots that were named since the last visit.
-    named: Vec<Slot>,
+    /// The partitions to visit, with their positions in the serving order. A visit has one result for each.
+    pending: Vec<(u64, Key)>,
+    /// Scratch space for the partitions that were named since the last visit.
+    named: Vec<Key>,
     /// The last read command, without its changes.
     command: ReadCommand,
     is_armed: bool,
     threshold: Option<Threshold>,
-    /// The slots that have an assumed offset.
-    advanced: Vec<Slot>,
+    /// The partitions that have an assumed offset.
+    advanced: Vec<Key>,
     /// Of the next report.
     timing: Timing,
 }
 
 struct WatchedPartition {
+    slot: Slot,
     read: PartitionRead,
     order: u64,
     /// Replaces the offset of `read` until the next read command.
@@ -63,11 +69,12 @@ pub(super) fn spawn(service: Rc<FetchService>, id: FetcherId) -> Rc<Queue<Comman
 }
 
 async fn run(service: Rc<FetchService>, id: FetcherId, ready: Rc<ReadyList>, commands: Rc<Queue<Command>>) {
-    let (watched, pending, named, command, threshold, advanced, timing) = Default::default();
+    let (watched, keys, pending, named, command, threshold, advanced, timing) = Default::default();
     let mut watch = Watch {
         service,
         id,
         watched,
+        keys,
         ready,
         pending,
         named,
@@ -113,7 +120,7 @@ impl Watch {
         } else {
             self.ready.first_change_ns()
         };
-        self.timing = Timing { available_ns, started_ns: host().recent_ns(), awaited: None };
+        self.timing = Timing { available_ns, started_ns: recent_ns(), awaited: None };
     }
 
     async fn reply(&mut self, mut command: ReadCommand) {
@@ -126,9 +133,9 @@ impl Watch {
             return self.advance(ReportKind::Reply { is_idle: true }, fetched, spent_ns);
         }
         let mut results = fetched.iter();
-        self.pending.retain(|(_, slot)| {
+        self.pending.retain(|(_, key)| {
             let (_, fetched) = results.next().expect("one result per pending partition");
-            !self.watched[slot].settle(fetched)
+            !self.watched[*key as usize].settle(fetched)
         });
         self.is_armed = self.pending.is_empty();
         self.report(ReportKind::Reply { is_idle: self.is_armed }, Some(fetched), spent_ns);
@@ -154,7 +161,7 @@ impl Watch {
     /// fetch has ended.
     async fn push(&mut self) {
         self.is_armed = false;
-        let read_at_ns = host().recent_ns();
+        let read_at_ns = recent_ns();
         if read_at_ns > self.command.expires_ns {
             return self.report(ReportKind::Push { read_at_ns, is_armed: false }, None, 0);
         }
@@ -172,14 +179,22 @@ impl Watch {
     fn can_advance(&self, fetched: &[(Slot, FetchedData)]) -> bool {
         self.command.may_advance
             && fetched.iter().any(|(_, it)| it.bytes > 0)
-            && fetched.iter().all(|(slot, it)| self.watched[slot].offset_after_all(it).is_some())
+            && self.visited(fetched).all(|(watched, it)| watched.offset_after_all(it).is_some())
+    }
+
+    /// Pairs the results of a visit with their partitions.
+    fn visited<'a>(
+        &'a self,
+        fetched: &'a [(Slot, FetchedData)],
+    ) -> impl Iterator<Item = (&'a WatchedPartition, &'a FetchedData)> {
+        self.pending.iter().zip(fetched).map(|((_, key), (_, it))| (&self.watched[*key as usize], it))
     }
 
     /// Reports `fetched`, and waits for what follows it.
     fn advance(&mut self, kind: ReportKind, fetched: Vec<(Slot, FetchedData)>, spent_ns: u64) {
-        for (slot, result) in &fetched {
-            let watched = self.watched.get_mut(slot).expect("pending partitions are watched");
-            self.advanced.extend(watched.assumed_offset.is_none().then_some(*slot));
+        for ((_, key), (_, result)) in self.pending.iter().zip(&fetched) {
+            let watched = &mut self.watched[*key as usize];
+            self.advanced.extend(watched.assumed_offset.is_none().then_some(*key));
             watched.assumed_offset = watched.offset_after_all(result);
         }
         self.pending.clear();
@@ -199,32 +214,37 @@ impl Watch {
         spent_ns: u64,
     ) -> Report {
         let (core, sequence) = (self.service.context.core, self.command.sequence);
-        let (timing, sent_ns) = (self.timing, host().recent_ns());
+        let (timing, sent_ns) = (self.timing, recent_ns());
         Report { core, sequence, kind, results, has_advanced: false, spent_ns, timing, sent_ns }
     }
 
     fn apply(&mut self, changes: Changes) {
-        for slot in self.advanced.drain(..) {
-            self.watched.entry(slot).and_modify(|watched| watched.assumed_offset = None);
-            self.named.push(slot);
+        for key in self.advanced.drain(..) {
+            self.watched[key as usize].assumed_offset = None;
+            self.named.push(key);
         }
         for (slot, order) in changes.orders {
-            self.watched.entry(slot).and_modify(|watched| watched.order = order);
+            if let Some(key) = self.keys.get(&slot) {
+                self.watched[*key as usize].order = order;
+            }
         }
         for (slot, change) in changes.reads {
             let Some((read, order)) = change else {
-                self.watched.remove(&slot);
+                if let Some(key) = self.keys.remove(&slot) {
+                    self.watched.remove(key as usize);
+                }
                 continue;
             };
-            let new = WatchedPartition { read, order, assumed_offset: None, subscription: None };
-            let watched = self.watched.entry(slot).or_insert(new);
+            let new = || WatchedPartition { slot, read, order, assumed_offset: None, subscription: None };
+            let key = *self.keys.entry(slot).or_insert_with(|| self.watched.insert(new()) as Key);
+            let watched = &mut self.watched[key as usize];
             if watched.read.request.follower.is_some() != read.request.follower.is_some() {
                 watched.subscription = None;
             }
             watched.subscription.iter().for_each(Subscription::arm);
-            // Positions only grow, and a change that was held back may have an old one.
+            // Positions only grow, and a change may be older than a new position.
             (watched.read, watched.order) = (read, order.max(watched.order));
-            self.named.push(slot);
+            self.named.push(key);
         }
     }
 
@@ -232,40 +252,55 @@ impl Watch {
     async fn visit(&mut self) -> (Vec<(Slot, FetchedData)>, u64) {
         self.threshold = None;
         self.ready.drain_into(&mut self.named);
-        self.named.extend(self.pending.iter().map(|(_, slot)| slot));
-        self.pending.clear();
-        while let Some(slot) = self.named.pop() {
-            if let Some(watched) = self.watched.get(&slot) {
-                self.pending.push((watched.order, slot));
+        while let Some((_, key)) = self.pending.pop() {
+            self.named.push(key);
+        }
+        while let Some(key) = self.named.pop() {
+            if let Some(watched) = self.watched.get(key as usize) {
+                self.pending.push((watched.order, key));
             }
         }
         self.pending.sort_unstable();
         self.pending.dedup();
         self.service.context.metrics.fetch_partition_visits.add(self.pending.len() as u64);
-        timed(self.service.context.mailbox.is_timed(), self.read_pending()).await
+        if self.service.context.mailbox.is_timed() {
+            return Box::pin(timed(true, self.read_pending())).await;
+        }
+        (self.read_pending().await, 0)
     }
 
     async fn read_pending(&mut self) -> Vec<(Slot, FetchedData)> {
         let mut pass = ReadPass::new(self.command.bytes_max, self.pending.len());
         for at in 0..self.pending.len() {
-            self.read(&mut pass, self.pending[at].1, None).await;
+            if pass.is_full() {
+                pass.until_fewer_than(CONCURRENT_READS_MAX).await;
+            }
+            self.read(&mut pass, self.pending[at].1, None);
         }
-        let mut fetched = pass.finish(&mut self.timing).await;
+        if pass.is_running() {
+            pass.until_fewer_than(1).await;
+        }
+        let mut fetched = pass.finish(&mut self.timing);
         if fetched.iter().any(|(_, it)| it.deferred.is_some()) {
-            self.load_if_all_fit(&mut fetched).await;
+            Box::pin(self.load_if_all_fit(&mut fetched)).await;
         }
         if self.command.counts_bytes {
-            fetched.iter().for_each(|(slot, it)| self.watched[slot].count_after(it));
+            self.visited(&fetched).for_each(|(watched, it)| watched.count_after(it));
         }
         fetched
     }
 
     async fn load_if_all_fit(&mut self, fetched: &mut [(Slot, FetchedData)]) {
-        let whole = |(slot, it): &(Slot, FetchedData)| {
-            let bytes_max = (it.deferred?.bytes_max as usize).min(self.watched[slot].read.bytes_max?);
-            (bytes_max > 0).then_some(Load { slot: *slot, bytes_max, is_first: false, wait: Wait::Never })
+        let whole = |(watched, it): (&WatchedPartition, &FetchedData)| {
+            let bytes_max = (it.deferred?.bytes_max as usize).min(watched.read.bytes_max?);
+            (bytes_max > 0).then_some(Load {
+                slot: watched.slot,
+                bytes_max,
+                is_first: false,
+                wait: Wait::Never,
+            })
         };
-        let loads: Vec<Load> = fetched.iter().filter_map(whole).collect();
+        let loads: Vec<Load> = self.visited(fetched).filter_map(whole).collect();
         let bytes = || loads.iter().map(|it| it.bytes_max).chain(fetched.iter().map(|(_, it)| it.bytes));
         if !loads.is_empty() && bytes().sum::<usize>() <= self.command.load_bytes_max {
             let mut results = fetched.iter_mut();
@@ -280,16 +315,18 @@ impl Watch {
     async fn load(&mut self, loads: &[Load]) -> Vec<(Slot, FetchedData)> {
         let mut pass = ReadPass::new(self.command.bytes_max, loads.len());
         for load in loads {
-            self.read(&mut pass, load.slot, Some(load)).await;
+            pass.until_fewer_than(CONCURRENT_READS_MAX).await;
+            self.read(&mut pass, self.keys[&load.slot], Some(load));
         }
-        let mut fetched = pass.finish(&mut self.timing).await;
+        pass.until_fewer_than(1).await;
+        let mut fetched = pass.finish(&mut self.timing);
         fetched.iter_mut().for_each(|(_, it)| it.is_loaded = true);
         fetched
     }
 
-    async fn read(&mut self, pass: &mut ReadPass, slot: Slot, load: Option<&Load>) {
-        pass.until_fewer_than(CONCURRENT_READS_MAX).await;
-        let watched = self.watched.get_mut(&slot).expect("pending partitions are watched");
+    fn read(&mut self, pass: &mut ReadPass, key: Key, load: Option<&Load>) {
+        let watched = &mut self.watched[key as usize];
+        let slot = watched.slot;
         let PartitionRead { id, request, bytes_max, .. } = watched.read;
         let is_throttled = request
             .follower
@@ -302,8 +339,8 @@ impl Watch {
             may_defer: load.is_none(),
             ..request
         };
-        match watched.subscribe(&self.service, &self.ready, slot) {
-            Ok(subscription) => pass.read(slot, subscription, request, bytes_max, load).await,
+        match watched.subscribe(&self.service, &self.ready, key) {
+            Ok(subscription) => pass.read(slot, subscription, request, bytes_max, load),
             Err(error) => match self.service.context.owner(id) {
                 owner if owner != self.service.context.core && error == ErrorCode::NOT_LEADER_OR_FOLLOWER => {
                     pass.redirect(slot, owner)
@@ -352,7 +389,7 @@ impl WatchedPartition {
         &mut self,
         service: &FetchService,
         ready: &Rc<ReadyList>,
-        slot: Slot,
+        key: Key,
     ) -> Result<&Subscription, ErrorCode> {
         let current = self.subscription.take();
         let partition = service.partitions.get(self.read.id)?;
@@ -361,7 +398,7 @@ impl WatchedPartition {
         if !is_follower && service.context.successor(self.read.id).is_some() {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
-        Ok(self.subscription.insert(current.unwrap_or_else(|| partition.subscribe(ready, slot, is_follower))))
+        Ok(self.subscription.insert(current.unwrap_or_else(|| partition.subscribe(ready, key, is_follower))))
     }
 
     /// Whether the result stays the same until the next notification, so that fetches can skip the partition.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use reactor::{Hardware, host};
+use reactor::{Hardware, host, recent_ns};
 use storage::Error;
 use storage::commit_log::{
     Clock, CommitLog, EarlierFile, Leftover, Options, Scan, ScanOptions, Sharing, file_name, remove_marker,
@@ -138,7 +138,7 @@ impl Maintenance {
             let commit_log = CommitLog::with_options(disk, name, host().random(), limits, options);
             commit_log.set_clock(Clock {
                 now_ns: || host().now_ns(),
-                recent_ns: || host().recent_ns(),
+                recent_ns: recent_ns,
                 sleep: |time| host().sleep(time),
             });
             if let Some(mode) = config.cores[core].commit_mode {

@@ -1,7 +1,7 @@
 //! Chooses the lanes of a connection's requests and responses, and acquires the memory of its uploads.
 
 use protocol::api_key::ApiKey;
-use reactor::host;
+use reactor::recent_ns;
 
 use crate::connections::{Caller, Connection};
 use crate::memory::{Charge, Lane, Memory, Need, Pace, Use};
@@ -48,7 +48,7 @@ pub(super) fn has_large_records(api: i16, bytes: usize) -> bool {
 /// A producer's lane depends on its completed requests, including those that get no response.
 pub(super) fn record_completion(connection: &Connection, timing: &RequestTiming) {
     if request_use(timing.api) == Use::Produce {
-        let duration_ns = host().recent_ns().saturating_sub(timing.started_ns);
+        let duration_ns = recent_ns().saturating_sub(timing.started_ns);
         connection.transfers.record_append(timing.request_bytes as usize, duration_ns);
     }
 }

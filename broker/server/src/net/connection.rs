@@ -10,7 +10,7 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use reactor::offload::resident_buffer;
-use reactor::{Conn, Socket, budget, host};
+use reactor::{Conn, Socket, budget, host, recent_ns};
 
 use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
@@ -24,6 +24,7 @@ use super::replies::{Batch, ResponseQueue, WriteAction};
 use super::standing::Standing;
 use super::{admission, close_log, large_write, phases, throttle};
 use crate::api;
+use crate::client_queue::Position;
 use crate::connections::Connection;
 use crate::flight_recorder::request::Stage;
 use crate::memory::{Charge, Lane, Pace, Use};
@@ -102,7 +103,9 @@ impl ConnectionTask {
                 let mut reading = pin!(self.read_until_end(affinity));
                 let mut turns = shard.context.mailbox.clients.turns();
                 poll_fn(|context| {
-                    if let Some(position) = self.standing.get().position() {
+                    if self.standing.get() == Standing::Client {
+                        ready!(turns.poll_next(Position::Back, context));
+                    } else if let Some(position) = self.standing.get().position() {
                         ready!(turns.poll_next(position, context));
                         self.standing.update(Standing::after_turn);
                     }
@@ -176,7 +179,8 @@ impl ConnectionTask {
         let (mut frames, mut upload) = (FrameReader::default(), None);
         loop {
             // A request that has its memory must not wait with it.
-            while (upload.is_some() || self.wait_until_ready().await)
+            while (upload.is_some() || self.is_ready() || Box::pin(self.wait_until_ready()).await)
+                && frames.held_bytes() > 0
                 && !self.is_closing()
                 && let Some(frame) = frames.next(shard.auth.frame_bytes_max(&connection.caller))?
             {
@@ -218,7 +222,7 @@ impl ConnectionTask {
     async fn admit(&self, frames: &mut FrameReader, upload: &mut Option<Upload>) -> bool {
         let memory = &self.shard.context.memory;
         let Connection { caller, transfers, .. } = &*self.connection;
-        if memory.is_scarce(self.replies.lane()) {
+        if frames.has_long_reads() && memory.is_scarce(self.replies.lane()) {
             frames.shorten_read();
         }
         let Some((api, frame_bytes)) = frames.large_frame() else { return true };
@@ -236,7 +240,7 @@ impl ConnectionTask {
             *upload =
                 Some(Upload { since_ns: since_ns + (host().now_ns() - now_ns), lane: step.lane, charge });
         }
-        transfers.record_read(lane.usage, frames.held_bytes(), frame_bytes, host().recent_ns());
+        transfers.record_read(lane.usage, frames.held_bytes(), frame_bytes, recent_ns());
         true
     }
 
@@ -286,7 +290,7 @@ impl ConnectionTask {
 
     fn record_read(&self, bytes: usize, starts_request: bool) {
         let Self { shard, connection, .. } = self;
-        let now_ns = if bytes >= LARGE_READ_BYTES { host().now_ns() } else { host().recent_ns() };
+        let now_ns = if bytes >= LARGE_READ_BYTES { host().now_ns() } else { recent_ns() };
         shard.context.metrics.received_bytes.add(bytes as u64);
         let active_ns = connection.active_ns.replace(now_ns);
         connection.caller.meter.read_ns.set(now_ns);
@@ -295,14 +299,20 @@ impl ConnectionTask {
         self.next_arrival.record_read(earliest_ns, now_ns);
     }
 
+    fn is_ready(&self) -> bool {
+        self.connection.caller.quota_state.muted_for().is_none()
+            && !self.replies.is_full(recent_ns)
+            && !self.replies.has_ended()
+    }
+
     /// Waits until another request may be handled. Returns false if the connection has ended.
     async fn wait_until_ready(&self) -> bool {
         if self.connection.caller.quota_state.muted_for().is_some() {
-            Box::pin(self.wait_until_unmuted()).await;
+            self.wait_until_unmuted().await;
             self.next_arrival.record_pause(Stage::Throttle);
         }
-        if self.replies.is_full(|| host().recent_ns()) {
-            Box::pin(self.wait_for_capacity()).await;
+        if self.replies.is_full(recent_ns) {
+            self.wait_for_capacity().await;
             self.next_arrival.record_pause(Stage::EarlierRequests);
         }
         !self.replies.has_ended()
@@ -338,7 +348,7 @@ impl ConnectionTask {
         frames: &FrameReader,
     ) -> Result<HandledRequest, ReadError> {
         let Self { shard, connection, replies, .. } = self;
-        let timing = shard.context.metrics.request_started(&frame, host().recent_ns());
+        let timing = shard.context.metrics.request_started(&frame, recent_ns());
         timing.name_work();
         let lane = self.charge_records(&timing, frame.len(), upload);
         shard.connections.count_request(self.number, &connection.caller, &frame);
@@ -452,14 +462,21 @@ fn write_directly(conn: &dyn Conn, batch: &mut Batch) -> io::Result<()> {
     if parts.len() > DIRECT_PARTS_MAX || batch.bytes > DIRECT_BYTES_MAX || conn.would_batch(parts) {
         return Ok(());
     }
-    let written = if let [part] = &parts[..] {
-        conn.write_now(&[IoSlice::new(part)])?
-    } else {
-        let mut slices = [IoSlice::new(&[]); DIRECT_PARTS_MAX];
-        slices.iter_mut().zip(&*parts).for_each(|(slice, part)| *slice = IoSlice::new(part));
-        conn.write_now(&slices[..parts.len()])?
+    let written = match &parts[..] {
+        [part] => conn.write_now(&[IoSlice::new(part)])?,
+        // A fetch of one partition.
+        [head, records, tail] => conn.write_now(&[head, records, tail].map(|part| IoSlice::new(part)))?,
+        _ => {
+            let mut slices = [IoSlice::new(&[]); DIRECT_PARTS_MAX];
+            slices.iter_mut().zip(&*parts).for_each(|(slice, part)| *slice = IoSlice::new(part));
+            conn.write_now(&slices[..parts.len()])?
+        }
     };
-    remove_written(parts, written);
+    if written == batch.bytes {
+        parts.clear()
+    } else {
+        remove_written(parts, written)
+    }
     Ok(())
 }
 

@@ -141,6 +141,11 @@ impl FrameReader {
         self.buffer = BytesMut::new();
     }
 
+    /// Whether [`Self::shorten_read`] would change anything.
+    pub(super) fn has_long_reads(&self) -> bool {
+        self.read_bytes > FREE_BYTES
+    }
+
     /// Keeps the next read from taking in much that is not charged.
     pub(super) fn shorten_read(&mut self) {
         self.read_bytes = self.read_bytes.min(FREE_BYTES);

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use protocol::api_key::ApiKey;
 use reactor::host;
+use reactor::stalls::STALL_NS;
 
 use crate::connections::Caller;
 use crate::flight_recorder::FlightRecorder;
@@ -104,6 +105,10 @@ impl Completed {
     pub(super) fn record(&mut self, recorder: &FlightRecorder, caller: &Caller, departure: Departure) {
         let throttle_ns = caller.quota_state.muted_for().map_or(0, |it| it.as_nanos() as u64);
         let total_ns = self.counted_ns(departure) + throttle_ns;
+        // No threshold is lower.
+        if total_ns <= STALL_NS {
+            return;
+        }
         let send_ns = if departure.was_batched { 0 } else { departure.sent_ns - departure.ready_ns };
         let socket_ns = self.arrival.last_byte_ns - self.arrival.first_byte_ns + send_ns;
         let is_client_slow = socket_ns + throttle_ns > total_ns / 2;

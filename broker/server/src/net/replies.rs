@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use protocol::api_key::ApiKey;
-use reactor::host;
+use reactor::{host, recent_ns};
 
 use super::admission::{self, FREE_BYTES};
 use super::recording::{Arrival, Completed, Detail};
@@ -134,7 +134,7 @@ impl ResponseQueue {
     /// Waits until another request may be handled, or the connection has ended.
     pub(crate) async fn wait_for_capacity(&self) {
         poll_fn(|context| {
-            if !self.is_full(|| host().recent_ns()) || self.ended.get() {
+            if !self.is_full(recent_ns) || self.ended.get() {
                 return Poll::Ready(());
             }
             *self.reader.borrow_mut() = Some(context.waker().clone());
@@ -219,12 +219,16 @@ impl ResponseQueue {
             && batch.as_ref().is_none_or(|it| !it.is_full() && !self.is_finished.get())
         {
             request.timing.name_work();
-            if let Reply::Later(waiting) = reply {
-                let Poll::Ready(resolved) = waiting.as_mut().poll(context) else { break };
-                *reply = resolved;
-            }
-            self.is_finished.set(matches!(reply, Reply::Last(_)));
-            match std::mem::replace(reply, Reply::Nothing) {
+            let resolved = match reply {
+                Reply::Later(waiting) => {
+                    let Poll::Ready(resolved) = waiting.as_mut().poll(context) else { break };
+                    *reply = Reply::Nothing;
+                    resolved
+                }
+                _ => std::mem::replace(reply, Reply::Nothing),
+            };
+            self.is_finished.set(matches!(resolved, Reply::Last(_)));
+            match resolved {
                 Reply::Now(response) | Reply::Last(response) => {
                     admission::record_completion(connection, &request.timing);
                     request.detail = Detail::take(&connection.caller);

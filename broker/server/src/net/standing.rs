@@ -76,8 +76,12 @@ impl Standing {
     }
 
     pub(super) fn after_request(self, shard: &Shard, caller: &Caller, api: i16) -> Self {
+        let is_established = caller.identity.borrow().authentication.is_established();
+        if self == Self::Client && is_established && caller.controller.is_none() {
+            return self;
+        }
         let next = self.without_login().classify(shard, caller, api);
-        if caller.identity.borrow().authentication.is_established() { next } else { next.with_login() }
+        if is_established { next } else { next.with_login() }
     }
 
     fn with_login(self) -> Self {

@@ -366,19 +366,20 @@ impl Partition {
             self.refused_batches.record(attempt, None);
         }
         if !appended.duplicate {
-            self.count_produced(batch);
+            self.count_produced(&appended, batch.len() as u64);
             self.flush(log);
         }
         Ok(appended)
     }
 
-    fn count_produced(&self, batch: &[u8]) {
-        let records = BatchView::parse(batch).map_or(0, |batch| batch.count().unsigned_abs().into());
+    /// A validated batch has one record for each of its offsets.
+    fn count_produced(&self, appended: &Appended, bytes: u64) {
+        let records = appended.last_offset.abs_diff(appended.base_offset) + 1;
         let log_dir = self.log_dir.borrow();
         log_dir.metrics.produced_batches.add(1);
         log_dir.metrics.produced_records.add(records);
-        log_dir.metrics.produced_bytes.add(batch.len() as u64);
-        self.count_producer_write(records, batch.len() as u64);
+        log_dir.metrics.produced_bytes.add(bytes);
+        self.count_producer_write(records, bytes);
     }
 
     /// Appends a batch that this broker created. The caller waits on the log for durability.

@@ -33,10 +33,11 @@ fn for_each_header(parts: &[Bytes], mut visit: impl FnMut(&[u8; HEADER_BYTES])) 
     let mut at = 0;
     for (index, part) in parts.iter().enumerate() {
         while at < part.len() {
-            let header = part[at..].first_chunk().copied();
-            let header = header.unwrap_or_else(|| split_header(&parts[index..], at));
-            let Some(bytes) = declared_len(&header) else { return };
-            visit(&header);
+            let mut joined = None;
+            let header =
+                part[at..].first_chunk().unwrap_or_else(|| joined.insert(split_header(&parts[index..], at)));
+            let Some(bytes) = declared_len(header) else { return };
+            visit(header);
             at += bytes;
         }
         at -= part.len();

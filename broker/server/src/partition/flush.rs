@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use reactor::host;
+use reactor::{host, recent_ns};
 use storage::disk::Class;
 use storage::group_commit::FlushObserver;
 use storage::log::{Flushed, Log};
@@ -113,17 +113,17 @@ fn flush_delay(age_ns: u64, now_ns: u64, random: u64) -> Duration {
 
 impl FlushObserver for Partition {
     fn flush_began(&self) {
-        let now_ns = host().recent_ns();
+        let now_ns = recent_ns();
         self.progress().start_flush(now_ns);
         self.log_dir.borrow().health.record_flush_start(now_ns);
     }
 
     fn second_flush_began(&self) {
-        self.progress().start_second_flush(host().recent_ns());
+        self.progress().start_second_flush(recent_ns());
     }
 
     fn flush_ended(self: Rc<Self>, log: &Rc<Log>, flushed: Flushed) {
-        let (log_dir, now_ns) = (self.log_dir(), host().recent_ns());
+        let (log_dir, now_ns) = (self.log_dir(), recent_ns());
         self.meter.end_flush(log, &log_dir, flushed, now_ns);
         log_dir.health.record_flush();
         // No further flush may follow a failure or a truncation.

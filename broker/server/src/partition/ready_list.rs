@@ -8,7 +8,7 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use futures_util::future::{MaybeDone, maybe_done};
-use reactor::host;
+use reactor::{host, recent_ns};
 use storage::disk::{Class, LocalFuture};
 
 /// The most ready partitions that a commit reads itself. Its acknowledgements and the next commit wait for that.
@@ -123,7 +123,7 @@ impl ReadyList {
     }
 
     pub(super) fn record_change(self: &Rc<Self>, new_slot: Option<u32>, counted_bytes: Option<usize>) {
-        let now_ns = host().recent_ns();
+        let now_ns = recent_ns();
         self.changed_ns.set(Some((self.first_change_ns().unwrap_or(now_ns), now_ns)));
         if let Some(slot) = new_slot {
             self.slots.borrow_mut().push(slot);

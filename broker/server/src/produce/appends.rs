@@ -8,14 +8,16 @@ use std::task::{Context, Poll};
 use cluster::machine::ProducerEpoch;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchView;
-use reactor::host;
 use reactor::timeout::Timer;
+use reactor::{host, recent_ns};
 
 use super::ProduceService;
 use super::batch::{Batch, Entry, ProduceParams};
-use super::trace::{Awaited, Tracer};
+
 use super::txn_verifier::TransactionalBatch;
+use crate::flight_recorder::request::AppendTrace;
 use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
+use crate::partition::trace::AppendWait;
 use crate::placement::PartitionId;
 use crate::spares::Reusable;
 
@@ -24,7 +26,7 @@ use crate::spares::Reusable;
 const LEADER_CHECK_INTERVAL_NS: u64 = 125_000_000;
 const NO_LEADER_EPOCH: i32 = -1;
 
-/// It is boxed and reused, because requests pass it around.
+/// It is reused for one batch after another.
 #[derive(Default)]
 pub(super) struct Appends {
     /// One pending append per entry of the batch.
@@ -33,39 +35,36 @@ pub(super) struct Appends {
     next: usize,
     deadline_ns: u64,
     leader_check_ns: u64,
-    tracer: Tracer,
+    /// The index of the last entry that the batch had to wait for.
+    awaited: Option<usize>,
+    /// When the batch reached this core.
+    arrived_ns: u64,
+    slow_from_ns: u64,
+    acks_all: bool,
 }
 
-impl Reusable for Box<Appends> {
+impl Reusable for Appends {
     fn clear(&mut self) {
         self.waits.clear();
     }
 
     fn memory_bytes(&self) -> usize {
-        size_of::<Appends>() + self.waits.memory_bytes()
+        self.waits.memory_bytes()
     }
 }
 
 impl Appends {
-    pub(super) fn start(
-        service: &Rc<ProduceService>,
-        batch: &mut Batch,
-        params: &ProduceParams,
-    ) -> Box<Self> {
-        let mut appends = service.spare_appends.take();
+    pub(super) fn start(&mut self, service: &Rc<ProduceService>, batch: &mut Batch, params: &ProduceParams) {
         for entry in &mut batch.entries {
-            appends.waits.push(append(service, entry, params));
+            self.waits.push(append(service, entry, params));
         }
         let checks_leader =
             service.context.is_cluster_member() && service.context.config.quorum.fast_failover;
-        appends.next = 0;
-        appends.deadline_ns = params.deadline_ns;
-        appends.leader_check_ns =
-            if checks_leader { leader_check_after(params.started_ns) } else { u64::MAX };
-        appends.tracer =
-            Tracer::new(params.started_ns + params.transit.hop_ns, params.slow_from_ns, params.acks_all);
-        appends.trace_next(batch);
-        appends
+        (self.next, self.awaited) = (0, None);
+        self.deadline_ns = params.deadline_ns;
+        self.leader_check_ns = if checks_leader { leader_check_after(params.started_ns) } else { u64::MAX };
+        self.arrived_ns = params.started_ns + params.transit.hop_ns;
+        (self.slow_from_ns, self.acks_all) = (params.slow_from_ns, params.acks_all);
     }
 
     /// Waits for all outcomes, or until the deadline. Only the first unfinished append is polled: the others
@@ -94,7 +93,7 @@ impl Appends {
                     continue;
                 }
                 Poll::Pending => {
-                    self.trace_next(batch);
+                    self.awaited = Some(self.next);
                     return Poll::Pending;
                 }
             }
@@ -104,14 +103,25 @@ impl Appends {
     }
 
     /// Call once [`Self::poll`] is ready.
-    pub(super) fn finish(self: Box<Self>, batch: &mut Batch, service: &ProduceService) {
-        batch.trace = self.tracer.finish(service);
-        service.spare_appends.put(self);
+    pub(super) fn finish(&mut self, batch: &mut Batch, service: &ProduceService) {
+        if recent_ns() >= self.slow_from_ns {
+            batch.trace = self.trace(batch, service);
+        }
+        self.waits.clear();
     }
 
-    fn trace_next(&mut self, batch: &Batch) {
-        let id = batch.entries[self.next].id;
-        self.tracer.set_awaited(Awaited { id, appended: self.waits[self.next].in_log() });
+    /// Describes the last wait to the flight recorder, or else the first append.
+    #[cold]
+    fn trace(&self, batch: &Batch, service: &ProduceService) -> Option<Box<AppendTrace>> {
+        let Self { arrived_ns, acks_all, awaited, .. } = *self;
+        let at = awaited.unwrap_or(0);
+        let wait = AppendWait {
+            arrived_ns,
+            appended: self.waits[at].in_log(),
+            acks_all,
+            has_waited: awaited.is_some(),
+        };
+        service.partitions.existing(batch.entries[at].id)?.trace(&service.context, wait, recent_ns())
     }
 }
 

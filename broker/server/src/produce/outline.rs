@@ -5,7 +5,10 @@ use std::ops::Range;
 use protocol::ids::Uuid;
 use protocol::topic_key::TopicKey;
 
+use super::batch::Batch;
+use crate::flight_recorder::request::AppendTrace;
 use crate::partition::append::ProduceOutcome;
+use crate::partition::append::sequence_gaps::UNKNOWN_PARTITION;
 use crate::spares::Reusable;
 
 #[derive(Default)]
@@ -16,6 +19,8 @@ pub(crate) struct Outline {
     pub(super) partitions: Vec<(i32, ProduceOutcome)>,
     /// The keys of the batches that other cores have yet to return, the next one last.
     pub(super) remote: Vec<usize>,
+    /// Of the batch that finished last, if it was slow.
+    trace: Option<Box<AppendTrace>>,
 }
 
 struct Topic {
@@ -38,6 +43,23 @@ impl Outline {
         self.topics.push(Topic { id: key.id(), name: start..self.names.len(), partitions });
     }
 
+    /// Takes the outcomes of a finished batch, and empties it.
+    pub(super) fn collect(&mut self, batch: &mut Batch) {
+        if let Some(trace) = batch.trace.take()
+            && self.trace.as_ref().is_none_or(|last| trace.ended_ns() > last.ended_ns())
+        {
+            self.trace = Some(trace);
+        }
+        for entry in batch.entries.iter_mut().filter(|it| it.id != UNKNOWN_PARTITION) {
+            std::mem::swap(&mut self.partitions[entry.position].1, &mut entry.outcome);
+        }
+        batch.entries.clear();
+    }
+
+    pub(crate) fn take_trace(&mut self) -> Option<Box<AppendTrace>> {
+        self.trace.take()
+    }
+
     pub(crate) fn topics(&self) -> impl ExactSizeIterator<Item = (TopicKey<'_>, &[(i32, ProduceOutcome)])> {
         self.topics.iter().map(|topic| {
             let key = topic.id.map_or(TopicKey::Name(&self.names[topic.name.clone()]), TopicKey::Id);
@@ -50,17 +72,17 @@ impl Outline {
     }
 }
 
-impl Reusable for Box<Outline> {
+impl Reusable for Outline {
     fn clear(&mut self) {
         self.topics.clear();
         self.names.clear();
         self.partitions.clear();
         self.remote.clear();
+        self.trace = None;
     }
 
     fn memory_bytes(&self) -> usize {
-        size_of::<Outline>()
-            + self.topics.memory_bytes()
+        self.topics.memory_bytes()
             + self.names.memory_bytes()
             + self.partitions.memory_bytes()
             + self.remote.memory_bytes()

@@ -75,7 +75,7 @@ fn excuses(corruption: &Corruption, is_compacted: bool, claim: Claim) -> bool {
         (Claim::Offset(_) | Claim::LogStart, _) if is_flip && (is_in(LOG_START) || is_in(LOG_STARTS)) => true,
         // No checksum: with another valid topic id, the directory looks like that of a deleted topic.
         (Claim::Offset(_), _) => is_flip && is_in(PARTITION_METADATA),
-                // Until the next catalogue, this file is the only record of the start offset. Without its topic id, the
+        // Until the next catalogue, this file is the only record of the start offset. Without its topic id, the
         // directory is set aside with the file, which could be another topic's and hide acknowledged records.
         (Claim::LogStart, _) => is_in(LOG_START) || is_in(PARTITION_METADATA),
         // No checksum: with a higher offset, the cleaner removes tombstones and skips their keys' values.

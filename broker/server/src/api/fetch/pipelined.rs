@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use protocol::fetch::pipelining::PipelineStatus;
-use reactor::host;
+use reactor::{host, recent_ns};
 
 use super::Fetch;
 use crate::fetch::allowance::Grant;
@@ -42,13 +42,13 @@ impl Fetch<'_> {
 
     async fn pause(&self) {
         let connection = &self.caller.fetch_state;
-        connection.tracer.start_wait(host().recent_ns());
+        connection.tracer.start_wait(recent_ns());
         poll_fn(|context| match connection.pipeline.interrupts() || connection.poll_disconnected(context) {
             true => Poll::Ready(()),
             false => self.caller.timer.poll_until(connection.pipeline.pause_end_ns(), context),
         })
         .await;
-        connection.tracer.end_wait(host().recent_ns());
+        connection.tracer.end_wait(recent_ns());
     }
 
     /// Moves a pipelined session past the response that has been selected, and returns its tagged field.

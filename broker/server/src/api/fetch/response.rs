@@ -87,11 +87,12 @@ fn write(
     pipeline: Option<&PipelineStatus>,
 ) -> Result<Vec<Bytes>, EncodeError> {
     let (mut writer, image) = (shard.fetch.writer.borrow_mut(), shard.context.image.borrow());
-    let topics = std::iter::successors(members.topic_run(0), |run| members.topic_run(run.end)).count();
+    let topics = members.topic_runs();
     writer.begin(header.version, header.correlation_id, 0, ErrorCode::NONE, session_id, topics)?;
     let mut nodes = Vec::new();
     let mut first = 0;
-    while let Some(run) = members.topic_run(first) {
+    for _ in 0..topics {
+        let run = members.topic_run(first);
         for at in run.clone() {
             let (key, fetched) = members.response_at(at);
             if at == first {

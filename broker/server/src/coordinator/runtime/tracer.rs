@@ -1,6 +1,6 @@
 //! Describes a slow request of a coordinator to the flight recorder.
 
-use reactor::host;
+use reactor::{host, recent_ns};
 
 use crate::context::CoreContext;
 use crate::flight_recorder::request::{AppendTrace, Category};
@@ -21,14 +21,14 @@ impl Tracer {
 
     /// Call on the core that sends the request.
     pub(crate) fn start(context: &CoreContext) -> Self {
-        let sent_ns = host().recent_ns();
+        let sent_ns = recent_ns();
         // A coordinator that takes less than half of a slow request is not its cause.
         let slow_from_ns = sent_ns + context.recorder.threshold_ns(Category::Other, sent_ns) / 2;
         Self { sent_ns, arrived_ns: sent_ns, slow_from_ns }
     }
 
     pub(super) fn arrive(self) -> Self {
-        Self { arrived_ns: host().recent_ns(), ..self }
+        Self { arrived_ns: recent_ns(), ..self }
     }
 
     /// See [`AppendWait`] for the last two parameters.
@@ -39,7 +39,7 @@ impl Tracer {
         appended: Option<InLog>,
         has_waited: bool,
     ) -> Option<Box<AppendTrace>> {
-        if host().recent_ns() < self.slow_from_ns {
+        if recent_ns() < self.slow_from_ns {
             return None;
         }
         let wait = AppendWait { arrived_ns: self.arrived_ns, appended, acks_all: true, has_waited };

@@ -1,6 +1,6 @@
 //! Finds the moment at which a waiting fetch could have responded, and the reports that came late.
 
-use reactor::host;
+use reactor::recent_ns;
 use reactor::stalls::STALL_NS;
 
 use super::ActiveFetch;
@@ -23,7 +23,7 @@ pub(super) enum Wakeup {
 
 impl ActiveFetch<'_> {
     pub(super) fn trace_wakeup(&mut self, wakeup: Wakeup, deadline_ns: u64) {
-        let now_ns = host().recent_ns();
+        let now_ns = recent_ns();
         let is_overdue = now_ns.saturating_sub(deadline_ns) > TIMER_SLACK_NS;
         self.connection.tracer.end_wait(if is_overdue { deadline_ns } else { now_ns });
         self.wakeup = Some(wakeup);
@@ -31,14 +31,14 @@ impl ActiveFetch<'_> {
 
     /// Call before the report is applied.
     pub(super) fn trace_report(&mut self, report: &Report) {
-        let link = &self.fetcher.partitions.links.0[report.core];
-        if report.sequence != link.sequence || link.is_ahead() {
+        let link = &self.fetcher.partitions.links[report.core];
+        if report.sequence != link.sequence || link.is_ahead {
             return;
         }
         let available_ns = report.timing.available_ns.map(|it| it.max(self.started_ns));
         let is_reply = matches!(report.kind, ReportKind::Reply { .. } | ReportKind::Loaded);
         let due_ns = if is_reply { Some(link.asked_ns) } else { available_ns };
-        let trip = due_ns.unwrap_or(report.timing.started_ns)..host().recent_ns();
+        let trip = due_ns.unwrap_or(report.timing.started_ns)..recent_ns();
         // A report that takes less than half of a slow request is not its cause.
         if trip.end > trip.start + STALL_NS / 2 {
             let id = report.main_slot().and_then(|slot| self.fetcher.partitions.id_of(slot));

@@ -48,7 +48,7 @@ fn request(
 
 /// Returns the slots whose reads are queued for the watch, with their offsets; `None` for a removal.
 fn sent(partitions: &mut CachedPartitions) -> Vec<(Slot, Option<i64>)> {
-    let reads = std::mem::take(&mut partitions.links.0[0].changes).reads;
+    let reads = std::mem::take(&mut partitions.links[0].changes).reads;
     reads.into_iter().map(|(slot, read)| (slot, read.map(|(read, _)| read.request.offset))).collect()
 }
 
@@ -58,7 +58,7 @@ fn found(high_watermark: i64, bytes: usize) -> FetchedData {
 
 /// A session with partitions 0 to 2 in slots 0 to 2, opened by a response with records of partition 0.
 fn session() -> CachedPartitions {
-    let mut partitions = CachedPartitions::new(1);
+    let mut partitions = CachedPartitions::default();
     assert_eq!(request(&mut partitions, true, &[(0, 0), (1, 0), (2, 0)], &[]), [0, 1, 2]);
     partitions.record(vec![(0, found(0, 1)), (1, found(0, 0)), (2, found(0, 0))]);
     partitions.start_session();

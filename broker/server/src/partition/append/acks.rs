@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use reactor::host;
+use reactor::recent_ns;
 use storage::Error;
 use storage::disk::LocalFuture;
 use storage::log::{Appended, Durable, Log};
@@ -112,7 +112,7 @@ impl Flushing {
             return Poll::Ready(ControlFlow::Break(self.fail(&error)));
         }
         if self.awaits_flush && !self.appended.duplicate {
-            self.log_dir.metrics.record_durable_latency(host().recent_ns() - self.started_ns);
+            self.log_dir.metrics.record_durable_latency(recent_ns() - self.started_ns);
         }
         if self.was_sole_replica {
             match self.partition.late_replica_wait(self.appended.last_offset + 1) {
@@ -159,7 +159,7 @@ impl Partition {
         // Order: register with no await after the append, or the offsets could belong to another batch by
         // then.
         let next_offset = appended.last_offset + 1;
-        let (durable, started_ns) = (log.acknowledged(next_offset), host().recent_ns());
+        let (durable, started_ns) = (log.acknowledged(next_offset), recent_ns());
         let replicated = acks_all.then(|| self.replica_wait(log, next_offset)).flatten();
         if !appended.duplicate {
             self.time_append(transit, next_offset, replicated.is_some());

@@ -16,12 +16,16 @@ pub(super) struct CodecCost {
 
 impl CodecCost {
     /// `None` if no codec is involved. `topic_codec` is the one that the topic enforces.
+    #[inline]
     pub(super) fn of(
         batch: &BatchView<'_>,
         topic_codec: Option<Codec>,
         expansion: &Expansion,
     ) -> Option<Self> {
         let codec = batch.codec()?;
+        if codec == Codec::None && topic_codec.is_none() {
+            return None;
+        }
         let recompression = topic_codec.filter(|it| *it != codec).map_or(0, |it| ns_per_kib(it).1);
         let ns_per_kib = ns_per_kib(codec).0 + recompression;
         (ns_per_kib > 0).then(|| Self { ns_per_kib, unpacked_bytes: expansion.expected_bytes(batch) })

@@ -154,8 +154,11 @@ struct Refusal {
 impl RefusedBatches {
     /// The first missing batch, if the attempt leaves a gap that may still be filled.
     pub(crate) fn awaited(&self, attempt: Attempt, producers: &Producers) -> Option<BatchId> {
-        let missing = attempt.batch.first_missing(producers)?;
         let tables = self.0.borrow();
+        if tables.oldest.is_empty() && tables.windows.is_empty() && attempt.arrived >= tables.overflow_until {
+            return None;
+        }
+        let missing = attempt.batch.first_missing(producers)?;
         let is_awaited = match tables.oldest.get(&attempt.key()) {
             Some(oldest) if oldest.is_retried_by(attempt) => {
                 producers.get(attempt.batch.producer_id).is_some()

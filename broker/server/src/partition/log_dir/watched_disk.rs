@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use reactor::host;
+use reactor::{host, recent_ns};
 use slab::Slab;
 use storage::buffer::Buffer;
 use storage::disk::{
@@ -346,7 +346,7 @@ impl File for WatchedFile {
         Box::pin(async move {
             let _counted = BackgroundWrite::start(&self.watch);
             let written = writing.await;
-            self.watch.background_end_ns.set(host().recent_ns());
+            self.watch.background_end_ns.set(recent_ns());
             written
         })
     }
