@@ -48,7 +48,7 @@ fn request(
 
 /// Returns the slots whose reads are queued for the watch, with their offsets; `None` for a removal.
 fn sent(partitions: &mut CachedPartitions) -> Vec<(Slot, Option<i64>)> {
-    let reads = std::mem::take(&mut partitions.links[0].changes).reads;
+    let reads = partitions.take_changes(0).reads;
     reads.into_iter().map(|(slot, read)| (slot, read.map(|(read, _)| read.request.offset))).collect()
 }
 
@@ -128,6 +128,46 @@ fn only_new_partitions_are_resolved_and_only_changes_are_sent() {
     assert_eq!(request(&mut partitions, false, &[(0, 0), (1, 5), (7, 0)], &[2, 2, 9]), [7]);
     assert_eq!(sent(&mut partitions), [(2, None), (1, Some(5)), (3, Some(0))]);
     assert_eq!(partitions.len(), 3);
+}
+
+/// A session whose watch has advanced partition 1 from offset 0 to 4, in a fetch that has not ended.
+fn advanced_session() -> CachedPartitions {
+    let mut partitions = session();
+    let results = vec![(1, found(4, 10))];
+    partitions.record_advance(0, &results);
+    partitions.record(results);
+    partitions
+}
+
+#[test]
+fn only_a_fetch_that_continues_after_the_records_needs_no_command() {
+    for (named, needs_command, offset) in [(&[(1, 4)][..], false, 4), (&[(1, 2)], true, 2), (&[], true, 0)] {
+        let mut partitions = advanced_session();
+        respond(&mut partitions, Vec::new());
+        request(&mut partitions, false, named, &[]);
+        assert_eq!(!partitions.links[0].changes.reads.is_empty(), needs_command, "{named:?}");
+        assert_eq!(sent(&mut partitions), [(1, Some(offset))], "{named:?}");
+        assert_eq!(sent(&mut partitions), [], "{named:?}");
+    }
+}
+
+#[test]
+fn a_command_during_the_fetch_reads_its_records_again() {
+    assert_eq!(sent(&mut advanced_session()), [(1, Some(0))]);
+}
+
+#[test]
+fn fetches_without_a_command_queue_nothing() {
+    let mut partitions = session();
+    for offset in 1..=100 {
+        let results = vec![(1, found(offset, 10))];
+        partitions.record_advance(0, &results);
+        respond(&mut partitions, results);
+        request(&mut partitions, false, &[(1, offset)], &[]);
+    }
+    let link = &partitions.links[0];
+    assert_eq!((link.changes.reads.len(), link.changes.orders.len(), link.advanced.len()), (0, 0, 1));
+    assert_eq!(sent(&mut partitions), [(1, Some(100))]);
 }
 
 #[test]
