@@ -12,6 +12,7 @@ impl ApiKey {
     }
 
     /// Kafka's name for the API, such as `Produce`.
+    #[inline]
     pub fn name(self) -> &'static str {
         self.row().name
     }
@@ -22,6 +23,7 @@ impl ApiKey {
         (row.min, row.max)
     }
 
+    #[inline]
     pub fn supports(self, version: i16) -> bool {
         let (min, max) = self.versions();
         (min..=max).contains(&version)
@@ -48,12 +50,14 @@ impl ApiKey {
 
     /// The RequestHeader version of a request. Also defined for versions newer than ours, since ApiVersions
     /// must respond to those.
+    #[inline]
     pub fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
     /// Kafka: the ApiVersions response never has a flexible header, because a client must parse it before it
     /// knows our versions.
+    #[inline]
     pub fn response_header_version(self, version: i16) -> i16 {
         if self != Self::ApiVersions && self.is_flexible(version) { 1 } else { 0 }
     }
@@ -119,6 +123,7 @@ macro_rules! api_keys {
         }
 
         impl ApiKey {
+            #[inline]
             pub fn from_i16(key: i16) -> Option<Self> {
                 match key {
                     $($key => Some(Self::$name),)*

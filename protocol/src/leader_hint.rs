@@ -26,6 +26,7 @@ impl CurrentLeader {
 }
 
 /// Writes the tagged fields at the end of a response: none, or tag 0 with the endpoints.
+#[inline]
 pub(crate) fn write_node_endpoints(
     w: &mut Writer,
     endpoints: &[NodeEndpoint<'_>],

@@ -39,6 +39,7 @@ impl<'a> TopicKey<'a> {
         }
     }
 
+    #[inline]
     pub(crate) fn write(&self, w: &mut Writer, by_id: bool, flexible: bool) {
         match self {
             Self::Id(id) if by_id => w.uuid(*id),

@@ -96,6 +96,7 @@ impl Group {
 impl GroupCommit {
     /// Schedules a log, so that [`Self::run`] makes all its appends durable, including those that arrive in
     /// the meantime, unless its write cache defers them. All logs share one commit log, or have none.
+    #[inline]
     pub fn schedule(&self, log: &Rc<Log>, observer: Rc<dyn FlushObserver>) {
         if log.scheduling.is_queued() {
             // The queue may now be worth a second group.
@@ -181,6 +182,7 @@ impl GroupCommit {
         self.commit_log.borrow().upgrade()
     }
 
+    #[inline]
     fn poll_due(&self, context: &Context<'_>) -> Poll<()> {
         let is_due = if self.groups.get() == 0 {
             !self.queue.borrow().is_empty()
@@ -248,6 +250,7 @@ impl GroupCommit {
     }
 
     /// Updates and returns the load estimate.
+    #[inline]
     fn measure_load(&self) -> usize {
         let queued: usize = self.queue.borrow().iter().map(|scheduled| scheduled.log.pending_bytes()).sum();
         let load_bytes = (3 * self.load_bytes.get() + queued + self.direct_bytes.get()) / 4;
@@ -290,6 +293,7 @@ impl GroupCommit {
         }
     }
 
+    #[inline]
     fn finish(&self, scheduled: Scheduled, flushed: Flushed) {
         let Scheduled { log, observer } = scheduled;
         let again = || Scheduled { log: Rc::clone(&log), observer: Rc::clone(&observer) };

@@ -26,6 +26,7 @@ impl LeaderEpochs {
 
     /// Records that the log has a batch of `epoch` at `offset`. Returns true if the cache changed and has to
     /// be saved.
+    #[inline]
     pub fn assign(&mut self, epoch: i32, offset: i64) -> bool {
         if epoch < 0 || offset < 0 {
             return false;

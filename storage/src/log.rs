@@ -386,6 +386,7 @@ impl Log {
     /// Resolves when everything below `next_offset` is durable, or can never become so. To wait for an
     /// append, call this before the next await: an append that finds no space is rolled back and its offsets
     /// are reused. If `next_offset` is beyond the log end offset, this waits for the log to grow.
+    #[inline]
     pub fn durable(self: &Rc<Self>, next_offset: i64) -> Durable {
         let state = self.state.borrow();
         if next_offset <= state.end.durable() {

@@ -141,6 +141,7 @@ pub struct Producers {
 
 impl Producers {
     /// Checks whether a client's batch may be appended, without changing any state.
+    #[inline]
     pub fn check(&self, batch: &Batch) -> Check {
         let Some(producer) = self.entries.get(batch.producer_id) else { return Check::Append };
         if !batch.has_sequence() {

@@ -71,6 +71,7 @@ impl Mailbox {
     }
 
     /// Runs queued jobs, up to a limit. Returns true if more may be queued.
+    #[inline]
     pub(crate) fn run_some(&self, after_each: impl Fn()) -> bool {
         for _ in 0..JOBS_PER_BATCH {
             match self.jobs.pop() {

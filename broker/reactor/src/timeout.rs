@@ -44,6 +44,7 @@ struct Sleep {
 
 impl Timer {
     /// Ready once [`crate::Host::now_ns`] has reached the deadline.
+    #[inline]
     pub fn poll_until(&self, deadline_ns: u64, context: &mut Context<'_>) -> Poll<()> {
         let mut set = self.0.borrow_mut();
         loop {

@@ -96,6 +96,7 @@ impl ClientQueue {
     }
 
     /// Runs a job after all earlier ones, which is at once unless the core is saturated.
+    #[inline]
     pub(crate) fn run(self: &Rc<Self>, job: impl FnOnce() + 'static) {
         if self.jobs.borrow().is_empty() && self.has_time() {
             return job();
@@ -111,6 +112,7 @@ impl ClientQueue {
         Assured(promised).await;
     }
 
+    #[inline]
     fn has_time(&self) -> bool {
         self.precedences.get() == 0 && !host().is_round_spent()
     }

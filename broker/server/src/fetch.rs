@@ -184,6 +184,7 @@ impl FetchService {
     }
 
     /// Returns a fetcher's inbox and whether it is new, in which case reports may have been lost.
+    #[inline]
     fn inbox(&self, id: FetcherId) -> (Rc<Inbox>, bool) {
         let mut inboxes = self.inboxes.borrow_mut();
         match inboxes.get(&id) {
@@ -197,6 +198,7 @@ impl FetchService {
         self.inboxes.borrow_mut().remove(&id);
     }
 
+    #[inline]
     fn deliver_report(self: &Rc<Self>, id: FetcherId, mut report: Report) {
         let inbox = self.inboxes.borrow().get(&id).cloned();
         if inbox.as_ref().is_none_or(|it| it.cores_in_use.get().is_none()) {
@@ -250,6 +252,7 @@ fn send_command(service: &Rc<FetchService>, core: usize, id: FetcherId, command:
     host().send(core, Box::new(deliver));
 }
 
+#[inline]
 fn send_report(service: &Rc<FetchService>, core: usize, id: FetcherId, report: Report) {
     if core == service.context.core {
         return service.deliver_report(id, report);

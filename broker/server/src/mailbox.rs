@@ -244,6 +244,7 @@ impl Mailbox {
     }
 
     /// Like [`Self::post`], for a message that is used again.
+    #[inline]
     pub(crate) fn post_message(&self, core: usize, message: Box<dyn Message>) {
         self.count_hop(core, host().send_message(core, message));
     }

@@ -94,6 +94,7 @@ impl Memory {
     }
 
     /// Accounts for memory that is already allocated, even beyond the limit.
+    #[inline]
     pub(crate) fn charge(&self, lane: Lane, bytes: usize) -> Charge {
         let account = self.account(lane).borrow();
         let charge = account.charge(bytes);

@@ -241,6 +241,7 @@ impl Metrics {
     }
 
     /// Records a durable write to a log. A failed write has no batches and is not counted.
+    #[inline]
     pub(crate) fn flushed(&self, flushed: Flushed, duration_ns: u64) {
         if flushed.batches > 0 {
             let mut flushes = self.flushes.borrow_mut();

@@ -170,6 +170,7 @@ impl Partition {
     }
 
     /// Starts the log's background maintenance if any is due: preallocation, sealing and removing segments.
+    #[inline]
     pub(crate) fn maintain(self: &Rc<Self>, log: &Rc<Log>) {
         if !log.needs_maintenance() && !self.sweep.is_needed(log) {
             return;

@@ -131,6 +131,7 @@ impl Placement {
         self.current(id).1
     }
 
+    #[inline]
     fn current(&self, id: PartitionId) -> (usize, PlacementReason) {
         let found = self.overrides.borrow().get(&id).copied().unwrap_or_default();
         found.moved.unwrap_or_else(|| self.unmoved(id, found))

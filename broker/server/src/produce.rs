@@ -95,6 +95,7 @@ impl ProduceService {
     }
 
     /// Stores a batch that another core has returned.
+    #[inline]
     fn receive(&self, batch: Box<Batch>) {
         let key = batch.origin.key;
         let previous = std::mem::replace(&mut self.remote.borrow_mut()[key], RemoteBatch::Returned(batch));
@@ -218,10 +219,12 @@ impl<'a> RequestBuilder<'a> {
             .push((id.index, ProduceOutcome::rejected(ErrorCode::REQUEST_TIMED_OUT)));
     }
 
+    #[inline]
     pub(crate) fn end_topic(&mut self, key: TopicKey<'_>) {
         self.state.outline.end_topic(key);
     }
 
+    #[inline]
     fn add(&mut self, core: usize, id: PartitionId, records: Bytes) {
         let entry = Entry::new(self.state.outline.partitions.len(), id, records);
         if core == self.service.context.core {
@@ -237,6 +240,7 @@ impl<'a> RequestBuilder<'a> {
 
     /// The ordered part of the request: when this returns, all records are in their logs, in their cores'
     /// mailboxes or held for a move.
+    #[inline]
     pub(crate) fn start(self, params: &ProduceParams) -> Request {
         let Self { service, mut state, .. } = self;
         let RequestState { outline, own, appends } = &mut *state;
@@ -276,6 +280,7 @@ pub(crate) struct Request {
 impl Request {
     /// Waits for one outcome per partition. A connection awaits its requests in order, which `timer` relies
     /// on. Other cores apply the deadline to their own batches.
+    #[inline]
     pub(crate) fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<&mut Outline> {
         let service = &self.service;
         let RequestState { outline, own, appends } =

@@ -184,6 +184,7 @@ impl Header {
 
 /// Parses the request header. An unsupported version closes the connection, except for ApiVersions, which
 /// responds with an error.
+#[inline]
 pub(crate) fn parse(mut frame: Bytes, metrics: &Rc<Metrics>) -> Result<Request<Bytes>, Reply> {
     let mut reader = Reader::new(&frame);
     let undecodable = |error| Reply::Close(CloseReason::Undecodable(error));

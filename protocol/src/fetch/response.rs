@@ -129,6 +129,7 @@ impl FetchResponseWriter {
         Ok(())
     }
 
+    #[inline]
     pub fn topic(&mut self, key: TopicKey<'_>, partition_count: usize) -> Result<(), EncodeError> {
         assert!(
             self.topics_left > 0 && self.partitions_left == 0,
@@ -168,6 +169,7 @@ impl FetchResponseWriter {
         Ok(())
     }
 
+    #[inline]
     fn fixed_fields(&mut self, response: &FetchPartitionResponse<'_>) -> Result<(), EncodeError> {
         let (version, flexible) = (self.version, self.is_flexible());
         let w = &mut self.w;
@@ -193,6 +195,7 @@ impl FetchResponseWriter {
         Ok(())
     }
 
+    #[inline]
     fn tagged_fields(&mut self, response: &FetchPartitionResponse<'_>) -> Result<(), EncodeError> {
         let set = [
             response.diverging_epoch.is_some(),
@@ -229,6 +232,7 @@ impl FetchResponseWriter {
     }
 
     /// Finishes the frame and appends its slices to `out`, starting with the length prefix.
+    #[inline]
     pub fn finish(
         &mut self,
         node_endpoints: &[NodeEndpoint<'_>],
@@ -288,6 +292,7 @@ impl FetchResponseWriter {
         self.shared.split().freeze()
     }
 
+    #[inline]
     fn close_topic(&mut self) {
         if self.partitions_left == 0 && self.is_flexible() {
             self.w.no_tags();

@@ -60,6 +60,7 @@ pub struct ProduceResponseWriter<'w> {
 }
 
 impl<'w> ProduceResponseWriter<'w> {
+    #[inline]
     pub fn begin(w: &'w mut Writer, version: i16, topic_count: usize) -> Result<Self, EncodeError> {
         if !VERSIONS.contains(&version) {
             return Err(EncodeError::Version { message: "ProduceResponse", version });
@@ -68,6 +69,7 @@ impl<'w> ProduceResponseWriter<'w> {
         Ok(Self { w, version, topics_left: topic_count, partitions_left: 0 })
     }
 
+    #[inline]
     pub fn topic(&mut self, key: TopicKey<'_>, partition_count: usize) -> Result<(), EncodeError> {
         assert!(
             self.topics_left > 0 && self.partitions_left == 0,
@@ -121,6 +123,7 @@ impl<'w> ProduceResponseWriter<'w> {
         Ok(())
     }
 
+    #[inline]
     pub fn finish(
         self,
         throttle_time_ms: i32,

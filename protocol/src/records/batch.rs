@@ -333,6 +333,7 @@ pub fn crc(batch: &[u8]) -> u32 {
 /// Writes the base offset and leader epoch into a complete batch. A `log_append_time` becomes the timestamp
 /// of all its records; without one the batch is marked as CreateTime. Returns whether the checksum had to be
 /// recomputed.
+#[inline]
 pub fn stamp(batch: &mut [u8], base_offset: i64, leader_epoch: i32, log_append_time: Option<i64>) -> bool {
     batch[BASE_OFFSET_AT..LENGTH_AT].copy_from_slice(&base_offset.to_be_bytes());
     batch[LEADER_EPOCH_AT..MAGIC_AT].copy_from_slice(&leader_epoch.to_be_bytes());

@@ -49,6 +49,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The entry as a batch of magic 2.
+    #[inline]
     pub fn batch(&self) -> BatchView<'_> {
         BatchView::parse(self.converted.as_deref().unwrap_or(self.stored))
             .expect("the entry was validated in parse")

@@ -20,6 +20,7 @@ const NUMBER_BYTES_MAX: usize = 10;
 impl<'a> BatchView<'a> {
     /// Iterates over the records, possibly without their keys, values and headers; a non-null key is then
     /// empty. Fails if the decompressed size exceeds `cap_bytes`.
+    #[inline]
     pub fn outlines<'d>(
         &self,
         decompressor: &'d mut Decompressor,

@@ -133,6 +133,7 @@ impl From<RecordError> for BatchRejection {
 
 /// Parses the single batch that a partition of a Produce request may contain. An incomplete second batch is
 /// ignored.
+#[inline]
 pub fn only_batch(records: &[u8], request_version: i16) -> Result<BatchView<'_>, BatchRejection> {
     let batch = BatchView::parse(records)?;
     if request_version < ZSTD_FROM && batch.codec() == Some(Codec::Zstd) {
@@ -239,6 +240,7 @@ struct RecordStats {
     offsets_are_dense: bool,
 }
 
+#[inline]
 fn validate_records(
     batch: &BatchView<'_>,
     outlines: Outlines<'_>,

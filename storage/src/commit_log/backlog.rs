@@ -90,6 +90,7 @@ impl Backlog {
         self.memory_bytes >= self.budget_bytes
     }
 
+    #[inline]
     pub(super) fn track(&mut self, membership: &Membership, size: TailSize, was_written: bool) {
         let before = membership.backlog.get();
         self.memory_bytes = self.memory_bytes + size.memory_bytes - before.memory_bytes;

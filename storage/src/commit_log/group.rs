@@ -64,6 +64,7 @@ impl GroupBuilder {
     }
 
     /// Returns the encoded group, padded to the block size, and resets the builder.
+    #[inline]
     pub(super) fn finish(
         &mut self,
         salt: u64,

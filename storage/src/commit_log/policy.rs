@@ -115,6 +115,7 @@ impl Policy {
     }
 
     /// Records a group, from its start to its acknowledgement.
+    #[inline]
     pub(super) fn record_group(&mut self, time_ns: Range<u64>, bytes: usize, batches: usize) {
         self.last_group_start_ns = time_ns.start;
         self.lone_groups = if batches > 1 { 0 } else { self.lone_groups.saturating_add(1) };
@@ -124,6 +125,7 @@ impl Policy {
     }
 
     /// Records a write that a client waited for. Call in the order of completion.
+    #[inline]
     pub(super) fn record_write(&mut self, time_ns: Range<u64>) {
         let found = self.stalls.record(&time_ns).map(|write_ns| {
             let wanted_ns = write_ns * INTERVAL_PERCENT / 100;

@@ -126,6 +126,7 @@ impl CommitLog {
 
     /// Where a log with this lease writes its next frame, and whether that is the preferred commit log. If it
     /// is not, the flush counts towards creating that one.
+    #[inline]
     pub(crate) fn destination(&self, lease: &Lease) -> (Option<Destination>, bool) {
         let own = lease.names(self.id).then_some(Destination::Own);
         let shared_file = self.forwarder.as_ref().and_then(|it| it.file());
@@ -165,6 +166,7 @@ impl CommitLog {
     }
 
     /// Ensures that the next group has space for more frames of this size.
+    #[inline]
     fn reserve(&self, frame_bytes: usize) -> Result<(), Staging> {
         if !self.is_usable() {
             return Err(Staging::Rejected);
@@ -276,6 +278,7 @@ impl CommitLog {
     }
 
     /// Returns the next group with its file position.
+    #[inline]
     fn start_write(&self) -> (GroupWrite<'_>, u64, Buffer) {
         let writer = &mut *self.writer.borrow_mut();
         let (group, slot) = (writer.next, self.regions.borrow_mut().allocate(writer.builder.bytes() as u64));

@@ -167,6 +167,7 @@ impl Log {
     }
 
     /// Whether to roll a new segment. Checks Kafka's conditions, in Kafka's order.
+    #[inline]
     fn must_roll(&self, active: &Segment, info: &BatchInfo, config: &LogConfig, now_ms: i64) -> bool {
         let open = active.open.as_ref().expect("the active segment is open");
         let overflows_offsets = !info.fits(active.base_offset);
@@ -198,6 +199,7 @@ impl Log {
 
 impl State {
     /// Kafka's idempotence checks. Returns `Some` if the batch is a duplicate.
+    #[inline]
     fn check(&self, info: &BatchInfo) -> Result<Option<Appended>, AppendError> {
         match &info.origin {
             BatchOrigin::Anonymous => Ok(None),

@@ -479,6 +479,7 @@ impl Segment {
         self.open.as_ref().map(|open| open.synced.end)
     }
 
+    #[inline]
     pub(super) fn aborted_unsaved(&self) -> usize {
         let Some(open) = self.open.as_ref().filter(|open| matches!(open.on_disk, OnDisk::Ready(_))) else {
             return 0;
@@ -488,6 +489,7 @@ impl Segment {
         entries.partition_point(|entry| entry.last_offset < durable).saturating_sub(open.aborted_saved)
     }
 
+    #[inline]
     fn needs_index_files(&self) -> bool {
         let Some(open) = &self.open else { return false };
         let grown = open.synced.end.position.saturating_sub(open.indexed_bytes);

@@ -132,6 +132,7 @@ impl Log {
 
     /// As [`Self::read_range`], if the records are where their append left them in memory.
     #[doc(hidden)]
+    #[inline]
     pub fn read_recent(&self, request: ReadRequest) -> Option<Slices> {
         self.read_tails(&self.acknowledged_part(request))
     }
@@ -245,6 +246,7 @@ impl Log {
     }
 
     /// Reads from the tail or the tail cache. Returns false if neither holds `request.from`.
+    #[inline]
     fn gather_recent(&self, request: &ReadRequest, slices: &mut Slices) -> bool {
         if !self.state.borrow().gather_unwritten(request.from, request, slices) {
             let Some(chunk) = self.cache.tail(request.from) else { return false };

@@ -20,6 +20,7 @@ impl Log {
     }
 
     /// Whether `offset` is in the log, but only in the object store.
+    #[inline]
     pub fn is_remote(&self, offset: i64) -> bool {
         let state = self.state.borrow();
         (state.start.offset()..state.start.local()).contains(&offset)

@@ -34,6 +34,7 @@ struct Waiter {
 
 impl Inner {
     /// A waiter is nearly always the oldest, or has been removed as that.
+    #[inline]
     fn find(&self, offset: i64, id: u64) -> Option<usize> {
         let key = |waiter: &Waiter| (waiter.offset, waiter.id);
         match key(self.waiters.front()?).cmp(&(offset, id)) {
@@ -52,6 +53,7 @@ impl Inner {
 }
 
 impl Waiters {
+    #[inline]
     pub(super) fn register(&self, offset: i64, is_appended: bool) -> u64 {
         let mut inner = self.inner.borrow_mut();
         let id = inner.next_id;

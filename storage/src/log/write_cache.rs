@@ -128,6 +128,7 @@ impl WriteCache<'_> {
 
     /// Whether the log has found a marker file, or has been asked to cache, since it was opened.
     #[doc(hidden)]
+    #[inline]
     pub fn was_used(self) -> bool {
         self.0.state.borrow().write_cache.is_some()
     }

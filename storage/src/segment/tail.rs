@@ -139,6 +139,7 @@ impl Tail {
     }
 
     /// Appends a copy of `batch` and lets `stamp` modify the copy.
+    #[inline]
     pub(crate) fn push(
         &mut self,
         disk: &dyn Disk,

@@ -121,6 +121,7 @@ impl Driver {
         apply_options(&self.ring.borrow().submitter(), options, core);
     }
 
+    #[inline]
     pub(super) fn buffer(&self, bytes: usize, pool: &BufferPool) -> Buffer {
         let registered = self.buffers.borrow_mut().take(&self.ring.borrow().submitter(), pool, bytes);
         registered.unwrap_or_else(|| pool.take(bytes))
@@ -155,6 +156,7 @@ impl Driver {
 
     /// Receives the next data from a socket into a provided buffer. Returns `None` if the kernel does not
     /// support that.
+    #[inline]
     pub(super) fn receive(self: &Rc<Self>, socket: &Rc<TcpStream>) -> Option<Pending> {
         self.inbox.as_ref()?;
         let key = self.insert(Operand::Receive(socket.clone()));
@@ -223,6 +225,7 @@ impl Driver {
     }
 
     /// Queues a write to another core's eventfd, which stays open for as long as any core runs.
+    #[inline]
     pub(super) fn signal(&self, eventfd: RawFd) {
         let write = opcode::Write::new(io_uring::types::Fd(eventfd), INCREMENT.as_ptr(), 8).build();
         self.queue(
@@ -232,6 +235,7 @@ impl Driver {
 
     /// Starts a transfer, or queues it behind others in its lane. The transfer continues if the future is
     /// dropped.
+    #[inline]
     pub(super) fn transfer(self: &Rc<Self>, transfer: Transfer) -> Pending {
         let (lane, bytes) = (transfer.lane(), transfer.bytes());
         let key = self.insert(Operand::Transfer(transfer));
@@ -276,6 +280,7 @@ impl Driver {
         self.state.borrow_mut().ops.insert(Op { operand, result: None, waker: None, dropped: false })
     }
 
+    #[inline]
     fn start(&self, key: usize) {
         let mut state = self.state.borrow_mut();
         let Operand::Transfer(transfer) = &mut state.ops[key].operand else {
@@ -288,6 +293,7 @@ impl Driver {
         self.queue(entry);
     }
 
+    #[inline]
     fn queue(&self, entry: Entry) {
         if !self.push(&entry) {
             self.state.borrow_mut().overflow.push_back(entry);
@@ -295,6 +301,7 @@ impl Driver {
     }
 
     /// Returns false if the submission queue is full.
+    #[inline]
     fn push(&self, entry: &Entry) -> bool {
         let mut ring = self.ring.borrow_mut();
         // SAFETY: the memory that the entry points to is static, or owned by a transfer or a message in the
@@ -359,6 +366,7 @@ impl Driver {
     }
 
     /// Returns the number of completions.
+    #[inline]
     fn reap_posted(&self) -> usize {
         let (mut count, mut is_last) = (0, false);
         while !is_last {
@@ -390,6 +398,7 @@ impl Driver {
     /// Submits queued entries and blocks the thread until there is a completion (a wakeup is one) or the
     /// timeout expires. One completion is enough: waiting up to 200 µs for more saved only 0 to 10% of CPU
     /// time at 10,000 small records per second.
+    #[inline]
     pub(super) fn wait(&self, timeout: Option<Duration>) -> io::Result<()> {
         self.prepare();
         // The poll on the wakeup eventfd may not have fit in a full queue. Without it, no other thread could
@@ -422,6 +431,7 @@ impl Driver {
         self.is_wakeup_armed.get()
     }
 
+    #[inline]
     fn prepare(&self) {
         if self.slots.has_released() {
             self.slots.unregister_released(&self.ring.borrow().submitter());
@@ -531,6 +541,7 @@ impl Driver {
 
 /// Stores the result and wakes the waiting task. Releases the borrow first, because waking or freeing memory
 /// runs code that re-enters the driver.
+#[inline]
 fn finish(mut state: RefMut<'_, State>, key: usize, result: i32) {
     let op = &mut state.ops[key];
     assert!(op.result.replace(result).is_none(), "an operation completes once");
@@ -573,6 +584,7 @@ impl Pending {
     }
 
     /// Call once, after the result is ready.
+    #[inline]
     pub(super) fn take_operand(&mut self) -> Operand {
         let mut state = self.driver.state.borrow_mut();
         assert!(state.ops[self.key].result.is_some(), "the kernel has finished with the operand");

@@ -89,6 +89,7 @@ impl EventLoop {
     }
 
     /// Follows every poll of a task. Unless the runtime stops, it returns only when a task is runnable.
+    #[inline]
     pub(super) fn end_poll(&self, class: Class, work: Work) {
         let duration_ns = self.ctx.stalls.end_slice(work);
         self.yields.charge(duration_ns);

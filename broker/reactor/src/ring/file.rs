@@ -365,6 +365,7 @@ impl RingWriteSlot {
         Self { ctx, driver, file, write: None, durable_since_ns: None }
     }
 
+    #[inline]
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let pending = match self.write.as_mut().expect("a write has started") {
             Write::InRing(pending) => pending,

@@ -58,6 +58,7 @@ impl Inbox {
     }
 
     /// Copies out the data of a completed receive and provides its buffer to the kernel again.
+    #[inline]
     pub(super) fn take(&mut self, result: i32, flags: u32) -> Received {
         let mut bytes = BytesMut::new();
         if let Some(buffer) = cqueue::buffer_select(flags) {

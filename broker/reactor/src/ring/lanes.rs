@@ -73,6 +73,7 @@ impl Lanes {
     }
 
     /// Returns true if the transfer may start at once, and queues it otherwise.
+    #[inline]
     pub(super) fn admit(&mut self, lane: Lane, key: usize, bytes: usize) -> bool {
         let queue = self.queues.get_mut(lane.dir).map(|queues| &mut queues[lane.kind as usize]);
         match queue {

@@ -53,6 +53,7 @@ impl RegisteredBuffers {
         Some(unsafe { Buffer::pooled(slot.memory.cast(), size, slot.owner.clone()) })
     }
 
+    #[inline]
     pub(super) fn index_of(&self, memory: &[u8]) -> Option<u16> {
         let contains = |slot: &Slot| {
             let start = slot.memory.addr().get();

@@ -32,6 +32,7 @@ impl DeferredWakeups {
     }
 
     /// Enqueues a job. Returns true if this job causes the target core to be woken.
+    #[inline]
     pub(super) fn send(&self, core: usize, mail: Mail, now_ns: impl FnOnce() -> u64) -> bool {
         if !self.mailboxes[core].push(mail) {
             return false;

@@ -96,6 +96,7 @@ fn is_from_broker(shard: &Shard, caller: &Caller, replica_id: i32) -> bool {
 }
 
 /// Checks an incremental request against its session.
+#[inline]
 fn admit(shard: &Rc<Shard>, request: &FetchRequestView<'_>, version: i16) -> Admission {
     let (id, epoch) = (request.session_id, request.session_epoch);
     if matches!(epoch, FINAL_EPOCH | INITIAL_EPOCH) {
@@ -192,6 +193,7 @@ impl Fetch<'_> {
         reply
     }
 
+    #[inline]
     fn count_traffic(&self, partitions: &CachedPartitions) {
         let (throttles, replica_id) = (&self.shard.replication.throttles, self.request.replica_id);
         if self.is_follower() {

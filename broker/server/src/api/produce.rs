@@ -127,6 +127,7 @@ fn is_transaction_denied(request: &ProduceRequestView<'_>, permissions: &Permiss
 }
 
 /// Builds the reply. Kafka: with acks=0 there is no response, and an error closes the connection.
+#[inline]
 fn build_reply(shard: &Shard, listener: &str, header: &Header, acks: i16, outline: &Outline) -> Reply {
     let is_failure = |error| error != ErrorCode::NONE && error != ErrorCode::REQUEST_TIMED_OUT;
     if acks == 0 && !outline.outcomes().any(|outcome| is_failure(outcome.error)) {

@@ -30,6 +30,7 @@ impl Auth {
     /// Whether the caller's requests can be authorized. Until a starting controller has the ACLs, that is
     /// true only for super users: `allow.everyone.if.no.acl.found` would admit callers that an ACL denies.
     /// The same holds while a broker's metadata is stale.
+    #[inline]
     pub(crate) fn can_authorize(&self, caller: &Caller) -> bool {
         let is_stale = self.is_metadata_stale.get() && caller.controller.is_none();
         (caller.is_image_loaded() && !is_stale) || self.is_unrestricted(caller)
@@ -63,6 +64,7 @@ impl Permissions<'_> {
 
     /// Like [`Self::allow`], for a topic as Produce and Fetch identify it, by name or id. Kafka: that a topic
     /// id is unknown is not a secret.
+    #[inline]
     pub(crate) fn allow_topic(&self, operation: Operation, topic: TopicKey<'_>) -> bool {
         if self.auth.context.config.authorizer.is_none() {
             return true;

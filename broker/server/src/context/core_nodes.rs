@@ -12,6 +12,7 @@ pub(crate) struct CoreNodes<'a>(&'a CoreContext);
 
 impl CoreContext {
     /// Returns `None` if the clients of `listener` are to see ordinary brokers instead of cores.
+    #[inline]
     pub(crate) fn core_nodes(&self, listener: &str) -> Option<CoreNodes<'_>> {
         let mut own = self.config.listeners.iter().filter(|listener| listener.core.is_some());
         let is_advertised = self.config.core_nodes && own.any(|it| it.name == listener);

@@ -62,6 +62,7 @@ impl CurrentSuccessors {
 
 impl CoreContext {
     /// See [`Successors::of`]. This broker serves no client of a partition that has a successor.
+    #[inline]
     pub(crate) fn successor(&self, id: PartitionId) -> Option<CurrentLeader> {
         let successors = self.successors.get();
         if successors.leaders.is_empty() && !successors.is_isolated {

@@ -72,6 +72,7 @@ impl Fetcher {
 
     /// Resolves the partitions that need it, or all of them. Returns whether any of those is visible to the
     /// caller.
+    #[inline]
     pub(crate) fn route(
         &mut self,
         context: RoutingContext,
@@ -342,6 +343,7 @@ impl ActiveFetch<'_> {
         Poll::Ready(false)
     }
 
+    #[inline]
     fn arm(&mut self) {
         let partitions = &mut self.fetcher.partitions;
         let plan = self.counts_bytes.then(|| {

@@ -206,6 +206,7 @@ impl CachedPartitions {
         self.upsert_named(request);
     }
 
+    #[inline]
     fn upsert_named(&mut self, request: &FetchRequestView<'_>) {
         for topic in request.topics() {
             let mut key = PartitionKey { topic: self.topic_ref(topic.key), partition: 0 };
@@ -222,6 +223,7 @@ impl CachedPartitions {
         last.map_or_else(|| TopicRef::of(key), |it| it.topic.clone())
     }
 
+    #[inline]
     fn remove_forgotten(&mut self, request: &FetchRequestView<'_>) {
         if request.forgotten_partition_count == 0 {
             return;
@@ -315,6 +317,7 @@ impl CachedPartitions {
 
     /// Queues the request's changes for the watches. `resolve` is called for new and rejected partitions, or
     /// for all if `is_outdated`. Returns whether any of them is visible to the caller.
+    #[inline]
     pub(super) fn route(
         &mut self,
         mode: FetchMode,
@@ -356,6 +359,7 @@ impl CachedPartitions {
         }
     }
 
+    #[inline]
     pub(super) fn record(&mut self, results: Vec<(Slot, FetchedData)>) {
         for (slot, result) in results {
             match result.moved_to {
@@ -372,6 +376,7 @@ impl CachedPartitions {
 
     /// Notes that the watch on `core` has advanced past `results`. A fetch that continues after them changes
     /// no read, and so needs no command.
+    #[inline]
     pub(super) fn record_advance(&mut self, core: usize, results: &[(Slot, FetchedData)]) {
         let link = &mut self.links[core];
         link.is_ahead = true;
@@ -458,6 +463,7 @@ impl CachedPartitions {
 
     /// Trims the results to the response's limit. Each core applied the limits separately, so together they
     /// may have read too much, and only one batch may exceed its partition's limit. Returns [`Self::bytes`].
+    #[inline]
     pub(super) fn trim_to(&mut self, bytes_max: usize) -> usize {
         self.sort_changed();
         let mut bytes = 0;
@@ -532,6 +538,7 @@ impl CachedPartitions {
 
     /// Selects the partitions of an incremental response. Those that get records move to the back of the
     /// serving order.
+    #[inline]
     pub(crate) fn select_incremental(&mut self) {
         self.sort_changed();
         self.response.clear();
@@ -559,6 +566,7 @@ impl CachedPartitions {
     }
 
     /// The run that starts at this index of the response.
+    #[inline]
     pub(crate) fn topic_run(&self, first: usize) -> Range<usize> {
         let rest = self.response[first + 1..].iter();
         first..first + 1 + rest.take_while(|slot| self.have_same_topic(self.response[first], **slot)).count()
@@ -634,6 +642,7 @@ impl CachedPartition {
         }
     }
 
+    #[inline]
     fn set_read(&mut self, slot: Slot, read: Result<PartitionRead, Rejection>, links: &mut Links) {
         if self.read.as_ref() != read.as_ref().ok() {
             links.replace(slot, self.read, read.ok(), self.order);

@@ -53,6 +53,7 @@ impl ReadPass {
 
     /// Starts a read without waiting for it. The first partition with records returns its entire first batch,
     /// even above the limit. A `load` has its own limits.
+    #[inline]
     pub(super) fn read(
         &mut self,
         slot: Slot,

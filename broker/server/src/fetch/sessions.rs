@@ -116,6 +116,7 @@ impl FetchSessionCache {
 
     /// Lends a session's fetcher to a fetch. If an earlier fetch still holds it, on another connection or on
     /// one that was dropped, the session is evicted and its client falls back to a full fetch.
+    #[inline]
     pub(crate) fn take(&mut self, id: i32) -> Result<Box<Fetcher>, ErrorCode> {
         let fetcher = self.open.get_mut(&id).and_then(|session| session.fetcher.take());
         if fetcher.is_none() {

@@ -176,6 +176,7 @@ impl Watch {
         self.report(ReportKind::Push { read_at_ns, is_armed: self.is_armed }, Some(fetched), spent_ns);
     }
 
+    #[inline]
     fn can_advance(&self, fetched: &[(Slot, FetchedData)]) -> bool {
         self.command.may_advance
             && fetched.iter().any(|(_, it)| it.bytes > 0)
@@ -191,6 +192,7 @@ impl Watch {
     }
 
     /// Reports `fetched`, and waits for what follows it.
+    #[inline]
     fn advance(&mut self, kind: ReportKind, fetched: Vec<(Slot, FetchedData)>, spent_ns: u64) {
         for ((_, key), (_, result)) in self.pending.iter().zip(&fetched) {
             let watched = &mut self.watched[*key as usize];

@@ -54,6 +54,7 @@ impl<T> Traced<T> {
 }
 
 impl TraceSlot {
+    #[inline]
     pub(crate) fn set(&self, trace: Option<Box<AppendTrace>>) {
         self.0.replace(trace);
     }

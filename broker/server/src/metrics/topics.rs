@@ -26,6 +26,7 @@ pub(crate) struct TopicCounters {
 pub(crate) struct TopicTable(RefCell<HashMap<Uuid, Rc<TopicCounters>, FixedState>>);
 
 impl TopicTable {
+    #[inline]
     pub(crate) fn find(&self, topic: Uuid) -> Option<Rc<TopicCounters>> {
         self.0.borrow().get(&topic).cloned()
     }

@@ -288,6 +288,7 @@ impl ConnectionTask {
         self.is_yielding.set(false);
     }
 
+    #[inline]
     fn record_read(&self, bytes: usize, starts_request: bool) {
         let Self { shard, connection, .. } = self;
         let now_ns = if bytes >= LARGE_READ_BYTES { host().now_ns() } else { recent_ns() };
@@ -441,6 +442,7 @@ impl ConnectionTask {
         connection.conn.close();
     }
 
+    #[inline]
     fn record_sent(&self, batch: Batch, mut departure: Departure) {
         let Self { shard, connection, replies, .. } = self;
         connection.active_ns.set(departure.sent_ns);
@@ -457,6 +459,7 @@ impl ConnectionTask {
 }
 
 /// Writes as much as the socket accepts without blocking, and removes that from the batch.
+#[inline]
 fn write_directly(conn: &dyn Conn, batch: &mut Batch) -> io::Result<()> {
     let parts = &mut batch.responses.parts;
     if parts.len() > DIRECT_PARTS_MAX || batch.bytes > DIRECT_BYTES_MAX || conn.would_batch(parts) {

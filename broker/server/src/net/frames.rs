@@ -71,6 +71,7 @@ impl FrameReader {
     }
 
     /// Splits the next complete frame off the buffer, without its length prefix.
+    #[inline]
     pub(super) fn next(&mut self, bytes_max: usize) -> Result<Option<Bytes>, FrameError> {
         let Some(length) = self.length() else { return Ok(None) };
         match usize::try_from(length) {
@@ -151,6 +152,7 @@ impl FrameReader {
         self.read_bytes = self.read_bytes.min(FREE_BYTES);
     }
 
+    #[inline]
     fn grow(&mut self) {
         if self.previous_frame_bytes >= LARGE_BYTES_MIN {
             // Only the start of what is probably another upload, because it will be copied.

@@ -10,6 +10,7 @@ use crate::metrics::phases::{Completion, Handling};
 use crate::request::Reply;
 
 /// Adds what is known once the ordered part of a request has run.
+#[inline]
 pub(super) fn after_dispatch(
     mut timing: RequestTiming,
     arrival: &Arrival,

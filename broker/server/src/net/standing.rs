@@ -75,6 +75,7 @@ impl Standing {
         }
     }
 
+    #[inline]
     pub(super) fn after_request(self, shard: &Shard, caller: &Caller, api: i16) -> Self {
         let is_established = caller.identity.borrow().authentication.is_established();
         if self == Self::Client && is_established && caller.controller.is_none() {

@@ -132,6 +132,7 @@ impl Partition {
         awaited.is_some_and(|it| !self.rejected_batches.contains(it))
     }
 
+    #[inline]
     pub(super) fn record_any_rollback(&self, log: &Log) {
         if log.take_rollback() {
             self.refused_batches.record_interruption(self.id(), Duration::from_nanos(host().now_ns()));
@@ -175,6 +176,7 @@ impl Partition {
         codec.map(|it| it.expected_ns()).into_iter().chain(schemas_ns).reduce(|a, b| a + b)
     }
 
+    #[inline]
     fn codec_cost(&self, produced: &ProducedRecords) -> Option<CodecCost> {
         let batch = BatchView::parse(&produced.records).ok()?;
         CodecCost::of(&batch, self.settings.borrow().rules.codec, &self.expansion)
@@ -263,6 +265,7 @@ impl Partition {
     }
 
     /// Checks that this broker is the leader and, for acks=all, that the ISR is large enough.
+    #[inline]
     fn check_can_append(&self, log: &Log, acks_all: bool) -> Result<(), ProduceOutcome> {
         self.check_leader().map_err(ProduceOutcome::rejected)?;
         if self.is_abandoned() {

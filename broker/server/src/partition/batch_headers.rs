@@ -11,6 +11,7 @@ const CONTROL_FLAG: u8 = 0x20;
 
 /// The number of records in consecutive batches, without control records. A part may end anywhere, even
 /// inside a header. A message in a format before version 2 counts as one record.
+#[inline]
 pub(crate) fn count_records(parts: &[Bytes]) -> u64 {
     let mut records = 0;
     for_each_header(parts, |header| records += records_of(header));

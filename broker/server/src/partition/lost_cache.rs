@@ -65,6 +65,7 @@ impl Partition {
 
     /// The id and last offset of a producer whose missing batches are overdue, if a write cache may have lost
     /// them.
+    #[inline]
     pub(super) fn interrupted_producer(&self, log: &Log, produced: &ProducedRecords) -> Option<(i64, i64)> {
         if self.settings.borrow().write_cache.is_none() && !log.write_cache().was_used() {
             return None;

@@ -49,6 +49,7 @@ impl PartitionMeter {
         Self { topic, progress: Progress::default(), slot: Cell::default(), timed: RefCell::default() }
     }
 
+    #[inline]
     pub(super) fn end_flush(&self, log: &Log, log_dir: &LogDir, flushed: Flushed, now_ns: u64) {
         let time = self.progress.end_flush(log.durable_offset(), now_ns);
         log_dir.metrics.flushed(flushed, time.end - time.start);
@@ -118,6 +119,7 @@ impl Partition {
     }
 
     /// Ends the stages that timed appends have completed. `high_watermark` is set if it has advanced.
+    #[inline]
     pub(super) fn advance_timed_appends(&self, log: &Log, high_watermark: Option<i64>) {
         let mut timed = self.meter.timed.borrow_mut();
         if timed.is_empty() {

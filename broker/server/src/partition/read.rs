@@ -140,6 +140,7 @@ impl FetchedData {
         Self { moved_to: Some(core), ..Self::from_error(ErrorCode::NOT_LEADER_OR_FOLLOWER) }
     }
 
+    #[inline]
     fn without_records(partition: &Partition, log: &Log) -> Self {
         let high_watermark = partition.high_watermark(log);
         Self {
@@ -156,6 +157,7 @@ impl FetchedData {
         self.error.is_err() || self.diverging.is_some() || self.preferred_replica >= 0
     }
 
+    #[inline]
     fn with_records(self, slices: Slices, aborted: Option<Vec<AbortedTransaction>>, range: Range) -> Self {
         // An empty result counts as limited only if other partitions left too small a share for one batch.
         let had_share = slices.bytes > 0 || (!range.first && range.bytes_max > Some(0));
@@ -182,6 +184,7 @@ impl FetchedData {
 
 impl Partition {
     /// The offset up to which `reader` may read.
+    #[inline]
     pub(crate) fn readable_end(&self, log: &Log, reader: Reader) -> i64 {
         match reader {
             // A fenced log has dropped its pending batches.

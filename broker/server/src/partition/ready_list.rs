@@ -122,6 +122,7 @@ impl ReadyList {
             && !self.slots.borrow().is_empty()
     }
 
+    #[inline]
     pub(super) fn record_change(self: &Rc<Self>, new_slot: Option<u32>, counted_bytes: Option<usize>) {
         let now_ns = recent_ns();
         self.changed_ns.set(Some((self.first_change_ns().unwrap_or(now_ns), now_ns)));

@@ -211,6 +211,7 @@ impl Partition {
     }
 
     /// The offset below which the entire ISR has the records, and up to which consumers may read.
+    #[inline]
     pub(crate) fn high_watermark(&self, log: &Log) -> i64 {
         match &*self.replica.borrow() {
             None => log.acknowledged_offset(),
@@ -308,6 +309,7 @@ impl Partition {
     }
 
     /// Whether the ISR is large enough for acks=all (`min.insync.replicas`).
+    #[inline]
     pub(crate) fn has_min_isr(&self) -> bool {
         let Some(replica) = self.replica.borrow().clone() else { return true };
         let role = replica.role.borrow();

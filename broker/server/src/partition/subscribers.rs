@@ -52,6 +52,7 @@ impl Subscription {
     }
 
     /// Requests the next notification. Call it before reading the partition, so that no change is missed.
+    #[inline]
     pub(crate) fn arm(&self) {
         self.partition.credit(&self.subscriber);
         self.subscriber.is_armed.set(true);
@@ -210,6 +211,7 @@ impl Partition {
         self.notify(true, None);
     }
 
+    #[inline]
     fn offsets(&self) -> Option<Offsets> {
         let log = self.log()?;
         let high_watermark = self.high_watermark(&log);

@@ -54,6 +54,7 @@ impl Reusable for Appends {
 }
 
 impl Appends {
+    #[inline]
     pub(super) fn start(&mut self, service: &Rc<ProduceService>, batch: &mut Batch, params: &ProduceParams) {
         for entry in &mut batch.entries {
             self.waits.push(append(service, entry, params));
@@ -69,6 +70,7 @@ impl Appends {
 
     /// Waits for all outcomes, or until the deadline. Only the first unfinished append is polled: the others
     /// make progress without it.
+    #[inline]
     pub(super) fn poll(
         &mut self,
         batch: &mut Batch,

@@ -44,6 +44,7 @@ impl Outline {
     }
 
     /// Takes the outcomes of a finished batch, and empties it.
+    #[inline]
     pub(super) fn collect(&mut self, batch: &mut Batch) {
         if let Some(trace) = batch.trace.take()
             && self.trace.as_ref().is_none_or(|last| trace.ended_ns() > last.ended_ns())
@@ -73,6 +74,7 @@ impl Outline {
 }
 
 impl Reusable for Outline {
+    #[inline]
     fn clear(&mut self) {
         self.topics.clear();
         self.names.clear();

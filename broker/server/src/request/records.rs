@@ -40,6 +40,7 @@ pub(crate) fn coalesce(parts: Vec<Bytes>) -> Vec<Bytes> {
 
 /// Counts the bytes and records of a consumer's response by topic and partition. The owning cores cannot,
 /// because not all that they read is sent.
+#[inline]
 pub(crate) fn count_traffic(context: &CoreContext, sent: impl Iterator<Item = (PartitionId, usize, u64)>) {
     let topics = &context.metrics.topics;
     let mut consumed_bytes = context.metrics.recent.consumed_bytes.borrow_mut();

@@ -55,6 +55,7 @@ impl Response {
 }
 
 impl Buffers {
+    #[inline]
     fn frame(&self, mut frame: Vec<u8>) -> Response {
         let length = i32::try_from(frame.len() - 4).expect("a response is smaller than 2 GiB");
         frame[..4].copy_from_slice(&length.to_be_bytes());

@@ -52,6 +52,7 @@ impl Fetch<'_> {
     }
 
     /// Moves a pipelined session past the response that has been selected, and returns its tagged field.
+    #[inline]
     pub(super) fn advance_pipeline(
         &self,
         session_id: i32,

@@ -149,6 +149,7 @@ impl Flushing {
 
 impl Partition {
     /// Returns a future that waits until the records are durable here or, for acks=all, on the entire ISR.
+    #[inline]
     pub(super) fn wait_for_acks(
         self: &Rc<Self>,
         log: &Rc<Log>,

@@ -153,6 +153,7 @@ struct Refusal {
 
 impl RefusedBatches {
     /// The first missing batch, if the attempt leaves a gap that may still be filled.
+    #[inline]
     pub(crate) fn awaited(&self, attempt: Attempt, producers: &Producers) -> Option<BatchId> {
         let tables = self.0.borrow();
         if tables.oldest.is_empty() && tables.windows.is_empty() && attempt.arrived >= tables.overflow_until {
@@ -253,6 +254,7 @@ impl Tables {
         }
     }
 
+    #[inline]
     fn expire(&mut self, now: Duration) {
         if now < self.next_expiry {
             return;

@@ -75,6 +75,7 @@ impl CommitLogs {
     }
 
     /// Starts the commit log's maintenance if any is due.
+    #[inline]
     pub(crate) fn maintain(&self, directory: &Path) {
         let current = self.current.borrow();
         let Some(commit_log) = current.as_ref().filter(|it| it.needs_maintenance()) else { return };

@@ -16,6 +16,7 @@ impl Unflushed {
         self.0.borrow_mut().insert((id, next_offset), charge);
     }
 
+    #[inline]
     pub(crate) fn release(&self, id: PartitionId, end_offset: i64) {
         let mut charges = self.0.borrow_mut();
         while !charges.is_empty()

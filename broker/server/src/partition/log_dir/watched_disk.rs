@@ -153,6 +153,7 @@ impl Registration {
         polled
     }
 
+    #[inline]
     fn register(&mut self, waker: &Waker) {
         let tick = self.watch.tick.get();
         let mut all = self.watch.waiting.borrow_mut();
@@ -174,6 +175,7 @@ impl Registration {
         }
     }
 
+    #[inline]
     fn unregister(&mut self) {
         let _waiting = self.key.take().map(|key| self.watch.waiting.borrow_mut().remove(key));
     }
