@@ -39,6 +39,8 @@ struct PreparedWrite {
     file: Rc<dyn File>,
     /// Bytes written to the file earlier and not yet fsynced.
     unsynced_bytes: usize,
+    /// The end of the file before this write.
+    written: Mark,
     /// The number of pending batches in this write.
     pending_batches: usize,
 }
@@ -76,12 +78,11 @@ impl Log {
         self.fenced().map_or(Ok(()), Err)?;
         let Some(prepared) = self.prepare_write(base_offset, scope) else { return Ok(Flushed::default()) };
         let written = running.critical(self.perform(&prepared, scope)).await;
-        let is_synced =
-            written.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
+        let synced = written.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
         self.fenced().map_or(Ok(()), Err)?;
         let PreparedWrite { write, pending_batches, .. } = prepared;
         let (mark, bytes) = (write.mark, write.bytes() as u64);
-        self.state.borrow_mut().complete_write(base_offset, &write, scope, is_synced);
+        self.state.borrow_mut().complete_write(base_offset, &write, scope, synced);
         if self.config().keeps_tail {
             write.chunks.into_iter().for_each(|chunk| self.cache.insert_tail(chunk));
         }
@@ -107,6 +108,7 @@ impl Log {
         let prepared = PreparedWrite {
             file: open.on_disk.file().expect("the segment file is open"),
             unsynced_bytes: open.unsynced_bytes(),
+            written: open.tail.written(),
             pending_batches: count(open.durable.end.offset) - count(end.offset),
             write,
         };
@@ -114,18 +116,19 @@ impl Log {
         Some(prepared)
     }
 
-    /// Performs the write. Returns whether the entire file is on stable storage afterwards.
-    async fn perform(&self, prepared: &PreparedWrite, scope: WriteScope) -> io::Result<bool> {
+    /// Performs the write. Returns up to where it has made the file stable, if at all.
+    async fn perform(&self, prepared: &PreparedWrite, scope: WriteScope) -> io::Result<Option<Mark>> {
         let PreparedWrite { write, file, .. } = prepared;
         let must_sync = self.config().durability == Durability::Synced;
         let mut has_unsynced = prepared.unsynced_bytes > 0;
+        let mut synced = None;
         if must_sync
             && has_unsynced
             && prepared.unsynced_bytes + write.bytes() + BLOCK_BYTES > WRITE_BYTES_MAX
         {
             // Order: fsync first, because recovery treats a torn range larger than the limit as corruption.
             self.sync_file(&**file).await?;
-            has_unsynced = false;
+            (has_unsynced, synced) = (false, Some(prepared.written));
         }
         let is_awaited = scope == WriteScope::Pending;
         let class = if is_awaited { Class::Append } else { Class::Background };
@@ -142,7 +145,7 @@ impl Log {
         if syncs && has_unsynced {
             self.sync_file(&**file).await?;
         }
-        Ok(syncs)
+        Ok(if syncs { Some(write.mark) } else { synced })
     }
 
     /// Writes and fsyncs all durable batches in the log's own files: those that only a commit log holds so
@@ -224,11 +227,17 @@ impl Log {
 }
 
 impl State {
-    fn complete_write(&mut self, base_offset: i64, write: &SegmentWrite, scope: WriteScope, is_synced: bool) {
+    fn complete_write(
+        &mut self,
+        base_offset: i64,
+        write: &SegmentWrite,
+        scope: WriteScope,
+        synced: Option<Mark>,
+    ) {
         let open = self.open_mut(base_offset).expect("a segment with a tail stays open");
         open.tail.complete(write, scope == WriteScope::Pending);
-        if is_synced {
-            self.set_synced(base_offset, write.mark);
+        if let Some(mark) = synced {
+            self.set_synced(base_offset, mark);
         }
         self.evict_segments_below_start(self.start.moved_ms());
     }

@@ -159,6 +159,19 @@ fn large_appends_are_written_once() {
 }
 
 #[test]
+fn write_backs_cost_one_fsync_per_few_megabytes() {
+    let mut core = Core::new(1, Limits::default());
+    let batch = batch(1, 100_000, NOW_MS);
+
+    (0..40).for_each(|_| core.produce(1, &batch));
+    core.disk.reset_counters();
+    (0..160).for_each(|_| core.produce(1, &batch));
+    // 16 MB, of which at most 4 MiB are written between two fsyncs. The others are for index files and regions.
+    let fsyncs = core.disk.counters().of(Operation::Sync);
+    assert!((4..=10).contains(&fsyncs), "{fsyncs} fsyncs");
+}
+
+#[test]
 fn higher_load_bypasses_the_commit_log() {
     let committed = [2, 64].map(|batches| {
         let mut core = Core::new(batches as i32, Limits::default());
