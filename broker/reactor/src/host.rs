@@ -94,7 +94,6 @@ pub trait Host {
     }
     /// Monotonic nanoseconds.
     fn now_ns(&self) -> u64;
-
     /// Milliseconds since the epoch.
     fn wall_ms(&self) -> i64;
     fn random(&self) -> u64;

@@ -30,7 +30,6 @@ mod appends;
 mod batch;
 mod outline;
 mod responders;
-
 mod txn_verifier;
 
 use appends::Appends;

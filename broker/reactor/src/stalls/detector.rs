@@ -28,7 +28,6 @@ const BUSY_SLEEPS_MIN: u64 = 256;
 pub(crate) struct StallDetector {
     clock: Clock,
     slice_started_ns: Cell<u64>,
-
     /// The last reading of the CPU time, and the length of all slices since.
     cpu_ns: Cell<u64>,
     awake_ns: Cell<u64>,
@@ -45,7 +44,6 @@ impl StallDetector {
     pub(crate) fn new(clock: Clock) -> Self {
         let (cpu_ns, awake_ns, polled_ns, run_queue, short_sleeps, file_token) = Default::default();
         let slice_started_ns = Cell::new(clock.now_ns());
-
         Self { clock, slice_started_ns, cpu_ns, awake_ns, polled_ns, run_queue, short_sleeps, file_token }
     }
 

@@ -162,7 +162,6 @@ fn large_appends_are_written_once() {
 fn write_backs_cost_one_fsync_per_few_megabytes() {
     let mut core = Core::new(1, Limits::default());
     let batch = batch(1, 100_000, NOW_MS);
-
     (0..40).for_each(|_| core.produce(1, &batch));
     core.disk.reset_counters();
     (0..160).for_each(|_| core.produce(1, &batch));
