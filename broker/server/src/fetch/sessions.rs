@@ -45,7 +45,7 @@ pub(crate) struct NewSession {
 
 /// Returns the core that stores the session with this id, if it exists.
 pub(crate) fn session_core(session_id: i32, cores: usize) -> usize {
-    session_id.unsigned_abs() as usize % cores
+    session_id.rem_euclid(cores as i32) as usize
 }
 
 /// One core's sessions. The caller releases every fetcher that is returned to it.

@@ -138,7 +138,7 @@ impl Maintenance {
             let commit_log = CommitLog::with_options(disk, name, host().random(), limits, options);
             commit_log.set_clock(Clock {
                 now_ns: || host().now_ns(),
-                recent_ns: recent_ns,
+                recent_ns,
                 sleep: |time| host().sleep(time),
             });
             if let Some(mode) = config.cores[core].commit_mode {
