@@ -13,22 +13,20 @@ use storage::disk::Class;
 use super::ProduceService;
 use super::appends::Appends;
 use super::batch::Batch;
-use crate::spares::Reusable;
+use crate::spares::Spares;
 
 /// The maximum number of idle tasks. Any further task exits when its batch is done.
 const IDLE_MAX: usize = 256;
-/// The most memory that a task keeps for its next batch.
-const IDLE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Default)]
 pub(super) struct Responders {
     idle: RefCell<Vec<Rc<Responder>>>,
+    spare_appends: Spares<Appends>,
 }
 
 #[derive(Default)]
 struct Responder {
     work: RefCell<Option<Work>>,
-    appends: RefCell<Appends>,
     timer: Timer,
     /// That of its task, from the first poll on.
     waker: OnceCell<Waker>,
@@ -37,6 +35,7 @@ struct Responder {
 struct Work {
     service: Rc<ProduceService>,
     batch: Box<Batch>,
+    appends: Appends,
 }
 
 /// Appends a batch from another core, and hands it to a responder.
@@ -46,10 +45,11 @@ pub(super) fn serve(service: &Rc<ProduceService>, mut batch: Box<Batch>) {
     let origin = batch.origin;
     let started_ns = if origin.is_timed { host().now_ns() } else { recent_ns() };
     params.transit.hop_ns = started_ns.saturating_sub(params.started_ns);
-    let responder = service.responders.idle.borrow_mut().pop().unwrap_or_default();
-    responder.appends.borrow_mut().start(service, &mut batch, &params);
+    let mut appends = service.responders.spare_appends.take();
+    appends.start(service, &mut batch, &params);
     batch.spent_ns = if origin.is_timed { host().now_ns() - started_ns } else { 0 };
-    responder.work.replace(Some(Work { service: service.clone(), batch }));
+    let responder = service.responders.idle.borrow_mut().pop().unwrap_or_default();
+    responder.work.replace(Some(Work { service: service.clone(), batch, appends }));
     match responder.waker.get() {
         // This only registers the task's waker, which spares the task a poll.
         Some(waker) => {
@@ -64,14 +64,10 @@ impl Responder {
     /// Ready if the task is not needed any more.
     fn poll(self: &Rc<Self>, context: &mut Context<'_>) -> Poll<()> {
         self.waker.get_or_init(|| context.waker().clone());
-        let mut appends = self.appends.borrow_mut();
-        let done =
-            self.work.borrow_mut().take_if(|work| work.poll(&mut appends, &self.timer, context).is_ready());
-        let Some(Work { service, mut batch }) = done else { return Poll::Pending };
+        let done = self.work.borrow_mut().take_if(|work| work.poll(&self.timer, context).is_ready());
+        let Some(Work { service, mut batch, mut appends }) = done else { return Poll::Pending };
         appends.finish(&mut batch, &service);
-        if appends.memory_bytes() > IDLE_BYTES_MAX {
-            *appends = Appends::default();
-        }
+        service.responders.spare_appends.put(appends);
         host().send_message(batch.origin.core, batch);
         let mut idle = service.responders.idle.borrow_mut();
         if idle.len() == IDLE_MAX {
@@ -83,11 +79,11 @@ impl Responder {
 }
 
 impl Work {
-    fn poll(&mut self, appends: &mut Appends, timer: &Timer, context: &mut Context<'_>) -> Poll<()> {
+    fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<()> {
         let is_timed = self.batch.origin.is_timed;
         let clock_ns = || if is_timed { host().now_ns() } else { 0 };
         let started_ns = clock_ns();
-        let polled = appends.poll(&mut self.batch, timer, &|id| self.service.is_replaced(id), context);
+        let polled = self.appends.poll(&mut self.batch, timer, &|id| self.service.is_replaced(id), context);
         self.batch.spent_ns += clock_ns() - started_ns;
         polled
     }
