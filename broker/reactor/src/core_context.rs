@@ -162,13 +162,12 @@ pub(crate) struct CoreContext {
     pub(crate) random: Random,
     pub(crate) stalls: StallDetector,
     round_started_ns: Cell<u64>,
-    scratch: RefCell<Box<[u8]>>,
+    scratch: RefCell<BytesMut>,
     received: RefCell<BytesPool>,
 }
 
 impl CoreContext {
     pub(crate) fn new(core: usize, cpu: Option<usize>, plan: CorePlan, shared: Arc<Shared>) -> Self {
-        let scratch = RefCell::new(vec![0; SCRATCH_BYTES].into());
         let stalls = StallDetector::new(shared.clock);
         let helpers = shared.clone();
         Self {
@@ -181,13 +180,13 @@ impl CoreContext {
             random: Random::default(),
             stalls,
             round_started_ns: Cell::new(0),
-            scratch,
+            scratch: RefCell::default(),
             received: RefCell::default(),
         }
     }
 
     /// Receives without blocking. Returns the number of bytes and whether the socket was drained. If `into`
-    /// has no spare capacity, reads into the core's scratch buffer and copies out only what arrived.
+    /// has no spare capacity, reads into the core's scratch buffer, out of which only a short read is copied.
     pub(crate) fn receive(&self, stream: &impl AsFd, into: &mut BytesMut) -> io::Result<(usize, bool)> {
         let spare = into.spare_capacity_mut().len();
         if spare > 0 {
@@ -195,11 +194,17 @@ impl CoreContext {
             return Ok((n, n < spare));
         }
         let mut scratch = self.scratch.borrow_mut();
-        let n = sys::receive_slice(stream, &mut scratch)?;
-        if into.is_empty() {
-            *into = self.received.borrow_mut().copy(&scratch[..n]);
+        scratch.clear();
+        if !scratch.try_reclaim(SCRATCH_BYTES) {
+            *scratch = BytesMut::with_capacity(SCRATCH_BYTES);
+        }
+        let n = sys::receive(stream, &mut scratch)?;
+        if !into.is_empty() {
+            into.extend_from_slice(&scratch);
+        } else if n < UNCOPIED_BYTES_MIN {
+            *into = self.received.borrow_mut().copy(&scratch);
         } else {
-            into.extend_from_slice(&scratch[..n]);
+            *into = scratch.split();
         }
         Ok((n, n < SCRATCH_BYTES))
     }
@@ -344,3 +349,5 @@ const FILE_THREADS_MAX: usize = 16;
 
 /// The most that one receive returns to a caller without spare capacity.
 const SCRATCH_BYTES: usize = 64 * 1024;
+/// A read of this size may keep the scratch buffer alive. It is a little less than a full batch of the Java producer.
+const UNCOPIED_BYTES_MIN: usize = 12 << 10;

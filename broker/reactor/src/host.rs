@@ -282,6 +282,12 @@ pub trait Conn {
     fn would_batch(&self, _gather: &[Bytes]) -> bool {
         false
     }
+
+    /// [`Conn::would_batch`] for any small write.
+    #[doc(hidden)]
+    fn is_batching(&self) -> bool {
+        false
+    }
     /// Whether all of the last [`Conn::write`] went out in a batch, so that it waited only for its core.
     fn was_batched(&self) -> bool {
         false

@@ -10,8 +10,8 @@ mod event_loop;
 mod executor;
 mod file;
 mod inbox;
+mod input;
 mod lanes;
-
 mod pacing;
 mod registered;
 mod sends;
@@ -21,7 +21,6 @@ mod tasks;
 mod timers;
 mod transfer;
 mod wakeups;
-
 mod yields;
 
 use std::future::poll_fn;
@@ -71,7 +70,7 @@ pub(crate) fn probe_sleep() -> io::Result<Option<&'static str>> {
     // The second wakeup distinguishes a multishot poll (Linux 5.13) from one that must be re-armed.
     for _ in 0..2 {
         wakeup.signal();
-        match driver.wait(Some(PROBE_TIMEOUT)) {
+        match driver.wait(Some(PROBE_TIMEOUT.as_nanos() as u64)) {
             // `IORING_ENTER_EXT_ARG` needs Linux 5.11.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(Some("EXT_ARG")),
             waited => waited?,

@@ -3,21 +3,23 @@
 //! Responses are sent with such calls too, unless they join a [batch](super::sends). The kernel never
 //! accesses borrowed memory asynchronously, so read and write futures can be dropped at any time.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
 use rustix::event::epoll;
 use storage::disk::LocalFuture;
 
-use super::driver::{Driver, Operand, Pending};
-use super::inbox::{BUFFER_BYTES, Received};
+use super::driver::Driver;
+use super::inbox::BUFFER_BYTES;
+use super::input::{Input, InputState};
+use super::sends::SendBatch;
 use super::tasks::{RunnableCount, yield_now};
 use crate::core_context::CoreContext;
 use crate::host::{Conn, Listener, Socket};
@@ -100,20 +102,13 @@ pub(super) struct RingConn {
     driver: Rc<Driver>,
     runnable: Arc<RunnableCount>,
     stream: Rc<TcpStream>,
-    /// It outlives the future that started it, since data that it takes from the socket would be lost.
-    input: RefCell<Option<Input>>,
+    input: Rc<Input>,
     /// The last read drained the socket, so wait before reading again.
     drained: Cell<bool>,
     /// Of the last read with a system call.
     last_read_bytes: Cell<usize>,
     last_write_was_batched: Cell<bool>,
     released: Cell<bool>,
-}
-
-/// A wait for a socket's next data.
-enum Input {
-    Receive(Pending),
-    Readiness(Pending),
 }
 
 impl RingConn {
@@ -124,12 +119,13 @@ impl RingConn {
         stream: TcpStream,
     ) -> io::Result<Self> {
         socket::configure(&stream)?;
+        let stream = Rc::new(stream);
         Ok(Self {
             ctx,
             driver,
             runnable,
-            stream: Rc::new(stream),
-            input: RefCell::default(),
+            input: Rc::new(Input::new(stream.clone())),
+            stream,
             drained: Cell::new(true),
             last_read_bytes: Cell::new(0),
             last_write_was_batched: Cell::new(false),
@@ -137,12 +133,8 @@ impl RingConn {
         })
     }
 
-    fn is_receiving(&self) -> bool {
-        matches!(*self.input.borrow(), Some(Input::Receive(_)))
-    }
-
     async fn fill(&self, into: &mut [u8]) -> io::Result<usize> {
-        assert!(!self.is_receiving(), "the ring receives only the start of a message");
+        assert!(!self.input.is_receiving(), "the ring receives only the start of a message");
         loop {
             if self.drained.get() {
                 readable(&self.driver, self.stream.as_raw_fd()).await?;
@@ -155,7 +147,7 @@ impl RingConn {
     }
 
     async fn wait_for_bytes(&self, bytes: usize) {
-        if !self.drained.get() || self.is_receiving() {
+        if !self.drained.get() || self.input.is_receiving() {
             return;
         }
         let Ok(_low_water) = LowWater::set(&self.stream, bytes) else { return };
@@ -164,22 +156,34 @@ impl RingConn {
         self.drained.set(false);
     }
 
-    /// Waits for data, which the ring itself receives if the client `is_quiet` and a provided buffer is free.
-    fn poll_input(&self, context: &mut Context<'_>, is_quiet: bool) -> Poll<io::Result<Option<Received>>> {
-        let mut input = self.input.borrow_mut();
-        let (Input::Receive(pending) | Input::Readiness(pending)) = input.get_or_insert_with(|| {
-            let receive = if is_quiet { self.driver.receive(&self.stream) } else { None };
-            let readiness =
-                || Input::Readiness(self.driver.ready(self.stream.as_raw_fd(), libc::POLLIN as u32));
-            receive.map_or_else(readiness, Input::Receive)
-        });
-        let done = (ready!(pending.poll_result(context)), pending.take_operand());
-        *input = None;
-        Poll::Ready(match done {
-            (0.., Operand::Received(received)) => Ok(Some(received)),
-            (result @ ..0, _) if result != -libc::ENOBUFS => Err(io::Error::from_raw_os_error(-result)),
-            _ => Ok(None),
-        })
+    /// Returns what a completed wait has received, and what else the socket has. `None` if that is nothing.
+    fn read_available(&self, into: &mut BytesMut) -> Option<io::Result<usize>> {
+        let before = into.len();
+        if self.drained.get() {
+            let state = self.input.state();
+            match self.input.finish() {
+                Some(received) if into.capacity() == 0 => *into = received,
+                Some(received) => into.unsplit(received),
+                None => {}
+            }
+            match state {
+                InputState::Received { has_more: false } => return Some(Ok(into.len() - before)),
+                InputState::Failed { errno } => return Some(Err(io::Error::from_raw_os_error(errno))),
+                _ => {}
+            }
+        }
+        match self.ctx.receive(&*self.stream, into) {
+            Ok((n, drained)) => {
+                self.drained.set(drained && n > 0);
+                self.last_read_bytes.set(into.len() - before);
+                return Some(Ok(into.len() - before));
+            }
+            Err(error) if socket::is_try_again(&error) => self.drained.set(true),
+            // Return the data first; the next read gets the error again, or end of stream.
+            Err(_) if into.len() > before => {}
+            Err(error) => return Some(Err(error)),
+        }
+        (into.len() > before).then(|| Ok(into.len() - before))
     }
 
     async fn write_all(&self, gather: &[Bytes]) -> io::Result<()> {
@@ -217,43 +221,35 @@ impl RingConn {
     }
 }
 
+impl Drop for RingConn {
+    fn drop(&mut self) {
+        self.driver.cancel_input(&self.input);
+    }
+}
+
 impl Conn for RingConn {
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
         Box::pin(poll_fn(|context| self.poll_read(context, into)))
     }
 
     fn poll_read(&self, context: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
-        loop {
-            let mut received_bytes = 0;
-            let is_quiet = into.capacity() == 0 && self.last_read_bytes.get() <= BUFFER_BYTES;
-            if self.drained.get()
-                && let Some(Received { bytes, more }) = ready!(self.poll_input(context, is_quiet))?
-            {
-                received_bytes = bytes.len();
-                if into.capacity() == 0 {
-                    *into = bytes;
-                } else {
-                    into.unsplit(bytes);
-                }
-                if !more {
-                    return Poll::Ready(Ok(received_bytes));
-                }
-            }
-            match self.ctx.receive(&*self.stream, into) {
-                Ok((n, drained)) => {
-                    self.drained.set(drained && n > 0);
-                    self.last_read_bytes.set(received_bytes + n);
-                    return Poll::Ready(Ok(received_bytes + n));
-                }
-                Err(error) if socket::is_try_again(&error) => self.drained.set(true),
-                // Return the data first; the next read gets the error again, or end of stream.
-                Err(_) if received_bytes > 0 => {}
-                Err(error) => return Poll::Ready(Err(error)),
-            }
-            if received_bytes > 0 {
-                return Poll::Ready(Ok(received_bytes));
-            }
+        let has_completed = !matches!(self.input.state(), InputState::Idle | InputState::Waiting { .. });
+        if (has_completed || !self.drained.get())
+            && let Some(read) = self.read_available(into)
+        {
+            return Poll::Ready(read);
         }
+        match self.input.state() {
+            InputState::Idle => {
+                let is_quiet = into.capacity() == 0 && self.last_read_bytes.get() <= BUFFER_BYTES;
+                self.driver.start_input(&self.input, is_quiet);
+            }
+            InputState::Waiting { .. } => {}
+            // The wait of a canceled read has completed.
+            _ => context.waker().wake_by_ref(),
+        }
+        self.input.set_reader(context.waker());
+        Poll::Pending
     }
 
     fn read_into<'a>(&'a self, into: &'a mut [u8]) -> LocalFuture<'a, io::Result<usize>> {
@@ -277,7 +273,11 @@ impl Conn for RingConn {
     }
 
     fn would_batch(&self, gather: &[Bytes]) -> bool {
-        self.driver.would_batch(gather, self.runnable.any())
+        self.is_batching() && SendBatch::fits(gather)
+    }
+
+    fn is_batching(&self) -> bool {
+        self.driver.is_batching(self.runnable.any())
     }
 
     fn was_batched(&self) -> bool {
@@ -297,7 +297,7 @@ impl Conn for RingConn {
     }
 
     fn release(&self) -> io::Result<Socket> {
-        if self.is_receiving() {
+        if self.input.is_receiving() {
             return Err(io::Error::other(
                 "cannot release the connection: a canceled read is still in flight",
             ));

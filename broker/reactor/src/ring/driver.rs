@@ -28,7 +28,8 @@ use io_uring::{EnterFlags, IoUring, cqueue, opcode};
 use slab::Slab;
 use storage::buffer::Buffer;
 
-use super::inbox::{Inbox, Received};
+use super::inbox::Inbox;
+use super::input::{Input, InputState};
 use super::lanes::{Kind, Lane, Lanes};
 use super::registered::RegisteredBuffers;
 use super::sends::{Message, SendBatch};
@@ -65,6 +66,8 @@ enum Urgency {
 #[derive(Default)]
 struct State {
     ops: Slab<Op>,
+    /// Those that are waiting.
+    inputs: Slab<Rc<Input>>,
     /// Entries that did not fit in the submission queue.
     overflow: VecDeque<Entry>,
     lanes: Lanes,
@@ -82,10 +85,6 @@ struct Op {
 /// What an operation owns, and returns with its result.
 pub(super) enum Operand {
     Nothing,
-    /// Keeps the socket open; otherwise a new socket with the same descriptor could lose data to this
-    /// operation.
-    Receive(#[expect(dead_code, reason = "held")] Rc<TcpStream>),
-    Received(Received),
     Send(#[expect(dead_code, reason = "held")] Message),
     Transfer(Transfer),
 }
@@ -154,19 +153,25 @@ impl Driver {
         Pending { driver: self.clone(), key, cancel: true }
     }
 
-    /// Receives the next data from a socket into a provided buffer. Returns `None` if the kernel does not
-    /// support that.
-    #[inline]
-    pub(super) fn receive(self: &Rc<Self>, socket: &Rc<TcpStream>) -> Option<Pending> {
-        self.inbox.as_ref()?;
-        let key = self.insert(Operand::Receive(socket.clone()));
-        self.queue(Inbox::entry(io_uring::types::Fd(socket.as_raw_fd())).user_data(key as u64));
-        Some(Pending { driver: self.clone(), key, cancel: true })
+    /// Starts waiting for a socket's next data. If the client `is_quiet`, it goes into a provided buffer.
+    pub(super) fn start_input(&self, input: &Rc<Input>, is_quiet: bool) {
+        let key = self.state.borrow_mut().inputs.insert(input.clone());
+        self.queue(input.start(key, is_quiet && self.inbox.is_some()).user_data(INPUT | key as u64));
     }
 
-    /// See [`SendBatch::admits`].
-    pub(super) fn would_batch(&self, gather: &[Bytes], may_others_follow: bool) -> bool {
-        self.sends.admits(gather, may_others_follow)
+    pub(super) fn cancel_input(&self, input: &Input) {
+        if let InputState::Waiting { key, .. } = input.state() {
+            self.cancel(INPUT | key as u64);
+        }
+    }
+
+    fn cancel(&self, user_data: u64) {
+        self.queue(opcode::AsyncCancel::new(user_data).build().user_data(IGNORED));
+    }
+
+    /// See [`SendBatch::is_open`].
+    pub(super) fn is_batching(&self, may_others_follow: bool) -> bool {
+        self.sends.is_open(may_others_follow)
     }
 
     /// Queues a send, which may be short. It takes place even if the future is dropped.
@@ -353,16 +358,15 @@ impl Driver {
     }
 
     fn resume_writes(&self) {
-        if self.pause_left() == Some(Duration::ZERO) {
+        if self.pause_left_ns() == Some(0) {
             let lanes = self.state.borrow_mut().lanes.resume();
             lanes.for_each(|lane| self.start_waiting(lane));
         }
     }
 
     /// The time until a paced write may start, if one waits for that.
-    fn pause_left(&self) -> Option<Duration> {
-        let resume_ns = self.state.borrow().lanes.resume_ns()?;
-        Some(Duration::from_nanos(resume_ns.saturating_sub(monotonic_ns())))
+    fn pause_left_ns(&self) -> Option<u64> {
+        Some(self.state.borrow().lanes.resume_ns()?.saturating_sub(monotonic_ns()))
     }
 
     /// Returns the number of completions.
@@ -386,10 +390,8 @@ impl Driver {
                     let eventfd = unsafe { BorrowedFd::borrow_raw((key ^ FAILED_SIGNAL) as RawFd) };
                     let _ = rustix::io::write(eventfd, &INCREMENT);
                 }
-                key => {
-                    let key = usize::try_from(key).expect("user_data is a slab key");
-                    self.complete(key, &completion);
-                }
+                key if key & INPUT != 0 => self.complete_input((key ^ INPUT) as usize, &completion),
+                key => self.complete(key as usize, completion.result()),
             }
         }
         count
@@ -399,7 +401,7 @@ impl Driver {
     /// timeout expires. One completion is enough: waiting up to 200 µs for more saved only 0 to 10% of CPU
     /// time at 10,000 small records per second.
     #[inline]
-    pub(super) fn wait(&self, timeout: Option<Duration>) -> io::Result<()> {
+    pub(super) fn wait(&self, timeout_ns: Option<u64>) -> io::Result<()> {
         self.prepare();
         // The poll on the wakeup eventfd may not have fit in a full queue. Without it, no other thread could
         // interrupt the wait.
@@ -407,8 +409,8 @@ impl Driver {
             return self.submit();
         }
         self.queued_transfer.set(None);
-        let timeout = self.pause_left().map(|pause| timeout.map_or(pause, |it| it.min(pause))).or(timeout);
-        let timespec = timeout.map(Timespec::from);
+        let timeout_ns = self.pause_left_ns().map(|it| it.min(timeout_ns.unwrap_or(it))).or(timeout_ns);
+        let timespec = timeout_ns.map(|it| Timespec::from(Duration::from_nanos(it)));
         let arguments = match &timespec {
             Some(timespec) => SubmitArgs::new().timespec(timespec),
             None => SubmitArgs::new(),
@@ -485,18 +487,17 @@ impl Driver {
         }
     }
 
-    fn complete(&self, key: usize, completion: &cqueue::Entry) {
-        let mut state = self.state.borrow_mut();
-        match &mut state.ops[key].operand {
-            Operand::Transfer(_) => return self.continue_transfer(state, key, completion.result()),
-            operand @ Operand::Receive(_) => {
-                let inbox = self.inbox.as_ref().expect("a receive is only submitted if there is an inbox");
-                *operand =
-                    Operand::Received(inbox.borrow_mut().take(completion.result(), completion.flags()));
-            }
-            Operand::Nothing | Operand::Received(_) | Operand::Send(_) => {}
+    fn complete_input(&self, key: usize, completion: &cqueue::Entry) {
+        let input = self.state.borrow_mut().inputs.remove(key);
+        input.complete(completion, self.inbox.as_ref().and_then(|it| it.borrow_mut().take(completion)));
+    }
+
+    fn complete(&self, key: usize, result: i32) {
+        let state = self.state.borrow_mut();
+        match state.ops[key].operand {
+            Operand::Transfer(_) => self.continue_transfer(state, key, result),
+            Operand::Nothing | Operand::Send(_) => finish(state, key, result),
         }
-        finish(state, key, completion.result());
     }
 
     fn continue_transfer(&self, mut state: RefMut<'_, State>, key: usize, result: i32) {
@@ -618,7 +619,7 @@ impl Drop for Pending {
         drop(state);
         drop(waker);
         if self.cancel {
-            self.driver.queue(opcode::AsyncCancel::new(self.key as u64).build().user_data(IGNORED));
+            self.driver.cancel(self.key as u64);
         }
     }
 }
@@ -629,6 +630,8 @@ const IGNORED: u64 = u64::MAX;
 const WAKEUP: u64 = u64::MAX - 1;
 /// Set in the `user_data` of a signal, next to the descriptor. Only a signal that fails has a completion.
 const FAILED_SIGNAL: u64 = 1 << 62;
+/// Set in the `user_data` of an [`Input`], next to its key.
+const INPUT: u64 = 1 << 61;
 static INCREMENT: [u8; 8] = 1_u64.to_ne_bytes();
 
 pub(super) const RING_FAILED: &str = "io_uring_enter failed; a core cannot continue without its ring";

@@ -10,7 +10,6 @@
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use glommio::executor;
 use storage::disk::Class;
@@ -45,6 +44,7 @@ pub(super) struct EventLoop {
     spin_ns: u64,
     /// The tasks of class `Append` that were runnable when the round began, and have not been polled since.
     polls_left: Cell<usize>,
+    is_round_extended: Cell<bool>,
     submitted_ns: Cell<u64>,
     reclaimed_ns: Cell<u64>,
     /// For [`Self::share_core`].
@@ -66,6 +66,7 @@ impl EventLoop {
             busy_clock: BusyClock::new(polls_in_kernel),
             spin_ns: ctx.plan.spin.as_nanos() as u64,
             polls_left: Cell::new(0),
+            is_round_extended: Cell::new(false),
             submitted_ns: Cell::new(now_ns),
             reclaimed_ns: Cell::new(now_ns),
             is_switch_due: Cell::new(false),
@@ -101,8 +102,20 @@ impl EventLoop {
         }
         // Rounds in another queue could keep it from ever becoming empty.
         if class == Class::Append && self.polls_left.replace(self.polls_left.get().saturating_sub(1)) <= 1 {
-            self.start_round();
+            self.end_round();
         }
+    }
+
+    /// Once, a round goes on to the few tasks that it has woken. Messages come first, because their appends
+    /// should join a commit that is among those.
+    fn end_round(&self) {
+        if self.is_round_extended.replace(true)
+            || !self.runnable.has_only_successors()
+            || !self.ctx.mailbox().is_empty()
+        {
+            return self.start_round();
+        }
+        self.polls_left.set(self.runnable.appends());
     }
 
     fn start_round(&self) {
@@ -123,6 +136,7 @@ impl EventLoop {
             has_events = true;
         }
         self.polls_left.set(self.runnable.appends());
+        self.is_round_extended.set(false);
         if self.runnable.has_several_classes() || self.ctx.shared.is_stopping() {
             self.is_switch_due.set(true);
             self.switches.notify_all();
@@ -193,9 +207,8 @@ impl EventLoop {
             self.reclaimed_ns.set(asleep_ns);
         }
         let deadline_ns = stalls.sleep_deadline_ns(self.timers.next_ns(), self.driver.has_transfers());
-        let timeout = deadline_ns.map(|at_ns| Duration::from_nanos(at_ns.saturating_sub(asleep_ns)));
         self.wakeups.queue();
-        self.driver.wait(timeout).expect(RING_FAILED);
+        self.driver.wait(deadline_ns.map(|it| it.saturating_sub(asleep_ns))).expect(RING_FAILED);
         self.ctx.mailbox().end_wait();
         let awake_ns = stalls.end_sleep(deadline_ns, self.ctx.woken_ns(), || self.driver.posted() == 1);
         self.submitted_ns.set(awake_ns);

@@ -13,13 +13,6 @@ use storage::buffer::Buffer;
 
 use crate::bytes_pool::BytesPool;
 
-/// The result of a receive.
-pub(super) struct Received {
-    pub(super) bytes: BytesMut,
-    /// Whether the socket has more data.
-    pub(super) more: bool,
-}
-
 pub(super) struct Inbox {
     /// The ring of `BufRingEntry` descriptors through which buffers are provided to the kernel.
     entries: Buffer,
@@ -59,15 +52,13 @@ impl Inbox {
 
     /// Copies out the data of a completed receive and provides its buffer to the kernel again.
     #[inline]
-    pub(super) fn take(&mut self, result: i32, flags: u32) -> Received {
-        let mut bytes = BytesMut::new();
-        if let Some(buffer) = cqueue::buffer_select(flags) {
-            let len = usize::try_from(result).unwrap_or(0);
-            bytes =
-                self.copies.copy(&self.memory.as_mut_capacity()[usize::from(buffer) * BUFFER_BYTES..][..len]);
-            self.provide(buffer);
-        }
-        Received { bytes, more: cqueue::sock_nonempty(flags) }
+    pub(super) fn take(&mut self, completion: &cqueue::Entry) -> Option<BytesMut> {
+        let buffer = cqueue::buffer_select(completion.flags())?;
+        let len = usize::try_from(completion.result()).unwrap_or(0);
+        let bytes =
+            self.copies.copy(&self.memory.as_mut_capacity()[usize::from(buffer) * BUFFER_BYTES..][..len]);
+        self.provide(buffer);
+        Some(bytes)
     }
 
     fn provide(&mut self, buffer: u16) {

@@ -28,9 +28,12 @@ pub(super) struct SendBatch {
 impl SendBatch {
     /// Whether a send should join the batch. The first of a round does not, so a lone response never waits
     /// for other tasks. Nor does one that no other can follow.
-    pub(super) fn admits(&self, gather: &[Bytes], may_others_follow: bool) -> bool {
-        let is_open = !self.is_empty() || (self.has_sent_this_round.get() && may_others_follow);
-        is_open && gather.len() <= SLICES_MAX && (1..=SEND_BYTES_MAX).contains(&total_bytes(gather))
+    pub(super) fn is_open(&self, may_others_follow: bool) -> bool {
+        !self.is_empty() || (self.has_sent_this_round.get() && may_others_follow)
+    }
+
+    pub(super) fn fits(gather: &[Bytes]) -> bool {
+        gather.len() <= SLICES_MAX && (1..=SEND_BYTES_MAX).contains(&total_bytes(gather))
     }
 
     pub(super) fn add(&self, gather: &[Bytes]) {

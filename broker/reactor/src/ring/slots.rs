@@ -26,6 +26,8 @@ pub(super) struct FileSlots {
     to_unregister: RefCell<Vec<(u32, Released)>>,
     /// Files to close on a helper thread, since closing may block.
     to_close: RefCell<Vec<Released>>,
+    /// The length of both lists, which every pass of the event loop checks.
+    released: Cell<usize>,
 }
 
 impl FileSlots {
@@ -39,6 +41,7 @@ impl FileSlots {
             used: Cell::new(0),
             to_unregister: RefCell::default(),
             to_close: RefCell::default(),
+            released: Cell::new(0),
         }
     }
 
@@ -59,6 +62,7 @@ impl FileSlots {
 
     /// Queues a file that is no longer used for unregistering and closing.
     pub(super) fn release_file(&self, slot: Option<u32>, file: Released) {
+        self.released.update(|it| it + 1);
         match slot {
             Some(slot) => self.to_unregister.borrow_mut().push((slot, file)),
             None => self.to_close.borrow_mut().push(file),
@@ -68,7 +72,7 @@ impl FileSlots {
     /// Whether any file has yet to be unregistered or closed.
     #[inline]
     pub(super) fn has_released(&self) -> bool {
-        !self.to_unregister.borrow().is_empty() || !self.to_close.borrow().is_empty()
+        self.released.get() > 0
     }
 
     /// Clears the slots of released files in the kernel.
@@ -89,6 +93,7 @@ impl FileSlots {
 
     /// Returns the files to close on a helper thread.
     pub(super) fn take_files_to_close(&self) -> Vec<Released> {
+        self.released.set(self.to_unregister.borrow().len());
         self.to_close.take()
     }
 }

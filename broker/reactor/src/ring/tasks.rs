@@ -1,9 +1,9 @@
 //! Counts runnable tasks, so that the event loop knows when the core may sleep. glommio does not expose this.
 //!
-//! A task of class `Append` that wakes while no other is runnable leaves glommio nothing to decide. It becomes
-//! the *successor* of the running task, and is polled in its place.
+//! While only a few tasks of class `Append` are runnable, glommio has nothing to decide. They become *successors*
+//! of the running task, and are polled in its place, in the order in which they woke.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,27 +19,32 @@ use crate::stalls::Work;
 
 thread_local! {
     /// Cached, because `thread::current()` updates a reference count on every call.
-    static THREAD: ThreadId = thread::current().id();
+    static THREAD: Cell<Option<ThreadId>> = const { Cell::new(None) };
 }
 
-/// Values of [`RunnableCount::successor`] that are no task's key.
-const VACANT: usize = usize::MAX;
-const CLOSED: usize = usize::MAX - 1;
+const SUCCESSORS_MAX: usize = 8;
 
 /// Counts a core's tasks that have been woken and not yet polled. The fields are atomic only because wakers
 /// must be `Sync`; a single thread writes them.
 pub(super) struct RunnableCount {
     appends: AtomicUsize,
     others: AtomicUsize,
-    /// Closed unless glommio is running the queue of `Append`, to which it charges the time.
-    successor: AtomicUsize,
+    successors: Successors,
     thread: ThreadId,
     mailbox: Arc<Mailbox>,
 }
 
 impl RunnableCount {
     pub(super) fn any(&self) -> bool {
-        self.appends() + self.others.load(Ordering::Relaxed) > 0
+        self.all() > 0
+    }
+
+    fn all(&self) -> usize {
+        self.appends() + self.others.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn has_only_successors(&self) -> bool {
+        self.successors.len.load(Ordering::Relaxed) == self.all()
     }
 
     /// The tasks of class `Append`.
@@ -56,13 +61,36 @@ impl RunnableCount {
         let count = if class == Class::Append { &self.appends } else { &self.others };
         count.store(count.load(Ordering::Relaxed).wrapping_add_signed(tasks), Ordering::Relaxed);
     }
+}
 
-    fn successor(&self) -> usize {
-        self.successor.load(Ordering::Relaxed)
+/// A queue of task keys. It is atomic for the same reason.
+#[derive(Default)]
+struct Successors {
+    /// Whether glommio is running the queue of `Append`, to which it charges the time.
+    is_open: AtomicBool,
+    keys: [AtomicUsize; SUCCESSORS_MAX],
+    first: AtomicUsize,
+    len: AtomicUsize,
+}
+
+impl Successors {
+    /// Refuses a task unless all the `runnable` ones are here, so that it overtakes none.
+    fn try_push(&self, key: usize, runnable: usize) -> bool {
+        let len = self.len.load(Ordering::Relaxed);
+        let is_admitted = len == runnable && len < SUCCESSORS_MAX && self.is_open.load(Ordering::Relaxed);
+        if is_admitted {
+            self.keys[(self.first.load(Ordering::Relaxed) + len) % SUCCESSORS_MAX]
+                .store(key, Ordering::Relaxed);
+            self.len.store(len + 1, Ordering::Relaxed);
+        }
+        is_admitted
     }
 
-    fn set_successor(&self, key: usize) {
-        self.successor.store(key, Ordering::Relaxed);
+    fn pop(&self) -> Option<usize> {
+        self.len.store(self.len.load(Ordering::Relaxed).checked_sub(1)?, Ordering::Relaxed);
+        let first = self.first.load(Ordering::Relaxed) % SUCCESSORS_MAX;
+        self.first.store(first + 1, Ordering::Relaxed);
+        Some(self.keys[first].load(Ordering::Relaxed))
     }
 }
 
@@ -75,11 +103,12 @@ pub(super) struct Tasks {
 impl Tasks {
     /// Must be called on the core's own thread.
     pub(super) fn new(mailbox: Arc<Mailbox>) -> Rc<Self> {
+        THREAD.set(Some(thread::current().id()));
         let runnable = Arc::new(RunnableCount {
             appends: AtomicUsize::new(0),
             others: AtomicUsize::new(0),
-            successor: AtomicUsize::new(CLOSED),
-            thread: THREAD.with(|it| *it),
+            successors: Successors::default(),
+            thread: thread::current().id(),
             mailbox,
         });
         Rc::new(Self { runnable, by_key: RefCell::default() })
@@ -112,10 +141,15 @@ impl Tasks {
         CountedTask { tasks: self.clone(), task }
     }
 
+    #[inline]
     fn take_successor(&self) -> Option<Rc<Task>> {
-        let key = Some(self.runnable.successor()).filter(|key| *key < CLOSED)?;
-        self.runnable.set_successor(VACANT);
-        Some(self.by_key.borrow()[key].clone())
+        loop {
+            let task = &self.by_key.borrow()[self.runnable.successors.pop()?];
+            // It may have woken itself in its last poll.
+            if !task.state.finished.load(Ordering::Relaxed) {
+                return Some(task.clone());
+            }
+        }
     }
 }
 
@@ -155,23 +189,22 @@ pub(super) struct CountedTask {
 impl CountedTask {
     /// Polls this task and then its successors. `end_poll` follows each of those polls.
     pub(super) fn run(&self, context: &Context<'_>, end_poll: impl Fn(Class, Work)) -> Poll<()> {
-        let Task { state, work, .. } = &*self.task;
+        let state = &self.task.state;
         state.waker.get_or_init(|| context.waker().clone());
-        if state.class == Class::Append {
-            state.runnable.set_successor(VACANT);
-        }
-        let polled = self.task.poll();
-        end_poll(state.class, *work);
-        while let Some(successor) = self.tasks.take_successor() {
-            if successor.poll().is_ready() {
+        let is_open = &state.runnable.successors.is_open;
+        is_open.store(state.class == Class::Append, Ordering::Relaxed);
+        let mut next = Some(self.task.clone());
+        while let Some(task) = next {
+            if task.poll().is_ready() && !Rc::ptr_eq(&task, &self.task) {
                 // glommio has yet to learn that.
-                successor.state.set_runnable();
-                successor.state.schedule();
+                task.state.set_runnable();
+                task.state.schedule();
             }
-            end_poll(Class::Append, successor.work);
+            end_poll(task.state.class, task.work);
+            next = self.tasks.take_successor();
         }
-        state.runnable.set_successor(CLOSED);
-        polled
+        is_open.store(false, Ordering::Relaxed);
+        if state.finished.load(Ordering::Relaxed) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -215,14 +248,12 @@ impl TaskWaker {
     fn finish(&self) {
         self.finished.store(true, Ordering::Relaxed);
         self.clear_runnable();
-        if self.runnable.successor() == self.key {
-            self.runnable.set_successor(VACANT);
-        }
     }
 
     #[cold]
-    fn wake_from_other_thread(self: Arc<Self>) {
-        self.runnable.mailbox.clone().post(Box::new(move || self.wake()));
+    fn wake_from_other_thread(self: &Arc<Self>) {
+        let this = self.clone();
+        self.runnable.mailbox.post(Box::new(move || this.wake()));
     }
 }
 
@@ -233,15 +264,18 @@ impl Wake for TaskWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         let runnable = &*self.runnable;
-        if THREAD.with(|it| *it != runnable.thread) {
-            return self.clone().wake_from_other_thread();
+        if THREAD.get() != Some(runnable.thread) {
+            return self.wake_from_other_thread();
         }
         if self.finished.load(Ordering::Relaxed) || self.is_runnable.load(Ordering::Relaxed) {
             return;
         }
-        let is_successor = self.class == Class::Append && !runnable.any() && runnable.successor() == VACANT;
+        let is_successor =
+            self.class == Class::Append && runnable.successors.try_push(self.key, runnable.all());
         self.set_runnable();
-        if is_successor { runnable.set_successor(self.key) } else { self.schedule() }
+        if !is_successor {
+            self.schedule();
+        }
     }
 }
 
@@ -259,132 +293,4 @@ pub(super) async fn yield_now() {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::future::pending;
-
-    use super::*;
-    use crate::mailbox::testing::counting_mailbox;
-
-    /// Stands in for glommio's waker of a task.
-    #[derive(Default)]
-    struct Scheduled(AtomicUsize);
-
-    impl Wake for Scheduled {
-        fn wake(self: Arc<Self>) {
-            self.0.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    struct Spawned {
-        task: CountedTask,
-        scheduled: Arc<Scheduled>,
-    }
-
-    impl Spawned {
-        fn new(tasks: &Rc<Tasks>, class: Class, future: impl Future<Output = ()> + 'static) -> Self {
-            Self { task: tasks.add(Box::pin(future), class, Work::EVENT_LOOP), scheduled: Arc::default() }
-        }
-
-        /// Also returns the number of polls.
-        fn run(&self) -> (Poll<()>, usize) {
-            let polls = std::cell::Cell::new(0);
-            let waker = Waker::from(self.scheduled.clone());
-            let polled = self.task.run(&Context::from_waker(&waker), |_, _| polls.update(|it| it + 1));
-            (polled, polls.get())
-        }
-
-        fn waker(&self) -> Waker {
-            self.task.task.waker.clone()
-        }
-
-        fn times_scheduled(&self) -> usize {
-            self.scheduled.0.load(Ordering::Relaxed)
-        }
-    }
-
-    fn waiting(tasks: &Rc<Tasks>, class: Class) -> Spawned {
-        let task = Spawned::new(tasks, class, pending());
-        assert_eq!(task.run(), (Poll::Pending, 1));
-        task
-    }
-
-    fn waking(tasks: &Rc<Tasks>, class: Class, others: &[&Spawned]) -> Spawned {
-        let wakers: Vec<Waker> = others.iter().map(|it| it.waker()).collect();
-        Spawned::new(tasks, class, async move { wakers.into_iter().for_each(Waker::wake) })
-    }
-
-    #[test]
-    fn task_is_counted_once_from_wake_to_poll() {
-        let tasks = Tasks::new(counting_mailbox().0);
-        let task = Spawned::new(&tasks, Class::Append, pending());
-        assert!(tasks.runnable.any(), "a new task is runnable");
-        assert!(task.run().0.is_pending());
-        assert!(!tasks.runnable.any());
-        let waker = task.waker();
-        waker.wake_by_ref();
-        waker.wake_by_ref();
-        assert_eq!((tasks.runnable.appends(), task.times_scheduled()), (1, 1));
-        assert!(task.run().0.is_pending());
-        assert!(!tasks.runnable.any());
-        waker.wake_by_ref();
-        drop(task);
-        assert!(!tasks.runnable.any(), "a dropped task is not runnable");
-        waker.wake();
-        assert!(!tasks.runnable.any(), "waking a dropped task has no effect");
-    }
-
-    #[test]
-    fn cross_thread_wake_goes_through_the_mailbox() {
-        let (mailbox, _) = counting_mailbox();
-        let tasks = Tasks::new(mailbox.clone());
-        let task = waiting(&tasks, Class::Read);
-        let waker = task.waker();
-        thread::spawn(move || waker.wake()).join().unwrap();
-        assert!(!tasks.runnable.any(), "only the core's own thread updates the count");
-        assert!(!mailbox.run_some(|| {}));
-        assert!(tasks.runnable.any());
-    }
-
-    #[test]
-    fn only_the_first_task_to_wake_is_a_successor() {
-        let tasks = Tasks::new(counting_mailbox().0);
-        let [first, second] = [(); 2].map(|()| waiting(&tasks, Class::Append));
-        assert_eq!(waking(&tasks, Class::Append, &[&first, &second]).run(), (Poll::Ready(()), 2));
-        assert_eq!((first.times_scheduled(), second.times_scheduled()), (0, 1));
-        assert_eq!(tasks.runnable.appends(), 1);
-    }
-
-    #[test]
-    fn other_classes_neither_have_nor_are_successors() {
-        for (running, woken) in [(Class::Background, Class::Append), (Class::Append, Class::Read)] {
-            let tasks = Tasks::new(counting_mailbox().0);
-            let task = waiting(&tasks, woken);
-            assert_eq!(waking(&tasks, running, &[&task]).run().1, 1);
-            assert_eq!(task.times_scheduled(), 1);
-        }
-    }
-
-    #[test]
-    fn successor_that_completes_is_returned_to_the_scheduler() {
-        let tasks = Tasks::new(counting_mailbox().0);
-        let mut polls = [Poll::Pending, Poll::Ready(())].into_iter();
-        let task = Spawned::new(&tasks, Class::Append, poll_fn(move |_| polls.next().unwrap()));
-        assert_eq!(task.run(), (Poll::Pending, 1));
-        assert_eq!(waking(&tasks, Class::Append, &[&task]).run().1, 2);
-        assert_eq!((tasks.runnable.appends(), task.times_scheduled()), (1, 1));
-        assert_eq!(task.run(), (Poll::Ready(()), 1));
-        assert!(!tasks.runnable.any());
-    }
-
-    #[test]
-    fn task_that_wakes_itself_as_it_completes_is_not_runnable() {
-        let tasks = Tasks::new(counting_mailbox().0);
-        let ending = poll_fn(|context| {
-            context.waker().wake_by_ref();
-            Poll::Ready(())
-        });
-        let task = Spawned::new(&tasks, Class::Append, ending);
-        assert_eq!(task.run(), (Poll::Ready(()), 1));
-        assert!(!tasks.runnable.any());
-    }
-}
+mod tests;

@@ -68,15 +68,21 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let is_same_task = self.waker.as_ref().is_some_and(|it| it.will_wake(context.waker()));
         if self.waker.is_some() && self.timers.has_fired(self.key) {
             return Poll::Ready(());
         }
-        if !is_same_task {
-            self.timers.change(|waiting| waiting.insert(self.key, context.waker().clone()));
-            self.waker = Some(context.waker().clone());
+        if !self.waker.as_ref().is_some_and(|it| it.will_wake(context.waker())) {
+            self.register(context.waker());
         }
         Poll::Pending
+    }
+}
+
+impl Sleep {
+    #[cold]
+    fn register(&mut self, waker: &Waker) {
+        self.timers.change(|waiting| waiting.insert(self.key, waker.clone()));
+        self.waker = Some(waker.clone());
     }
 }
 

@@ -15,20 +15,21 @@ use crate::mailbox::{Mail, Mailbox, Wakeup};
 
 /// How long a busy core postpones a wakeup.
 const DELAY_NS: u64 = 50_000;
+const NEVER: u64 = u64::MAX;
 
 pub(super) struct DeferredWakeups {
     mailboxes: Vec<Arc<Mailbox>>,
     /// `None` if the kernel's rings cannot wake other cores.
     driver: Option<Rc<Driver>>,
     cores: RefCell<Vec<usize>>,
-    /// When the first of `cores` was added.
-    since_ns: Cell<u64>,
+    /// When the first of `cores` becomes overdue, or [`NEVER`] if there is none.
+    due_ns: Cell<u64>,
 }
 
 impl DeferredWakeups {
     pub(super) fn new(mailboxes: Vec<Arc<Mailbox>>, driver: Option<Rc<Driver>>) -> Self {
         let driver = driver.filter(|driver| driver.can_signal());
-        Self { mailboxes, driver, cores: RefCell::default(), since_ns: Cell::new(0) }
+        Self { mailboxes, driver, cores: RefCell::default(), due_ns: Cell::new(NEVER) }
     }
 
     /// Enqueues a job. Returns true if this job causes the target core to be woken.
@@ -38,9 +39,7 @@ impl DeferredWakeups {
             return false;
         }
         let (now_ns, mut cores) = (now_ns(), self.cores.borrow_mut());
-        if cores.is_empty() {
-            self.since_ns.set(now_ns);
-        }
+        self.due_ns.update(|it| it.min(now_ns + DELAY_NS));
         let is_first = !cores.contains(&core);
         if is_first {
             cores.push(core);
@@ -54,22 +53,20 @@ impl DeferredWakeups {
     }
 
     pub(super) fn are_overdue(&self, now_ns: u64) -> bool {
-        now_ns >= self.since_ns.get() + DELAY_NS && !self.cores.borrow().is_empty()
+        now_ns >= self.due_ns.get()
     }
 
     /// Must be called before this core sleeps. Returns true if the ring has got wakeups. It must then be
     /// submitted at once, because no other core will wake those.
     #[inline]
     pub(super) fn queue(&self) -> bool {
-        let is_any = !self.cores.borrow().is_empty();
-        is_any && self.queue_all()
+        self.due_ns.replace(NEVER) != NEVER && self.queue_all()
     }
 
     fn queue_all(&self) -> bool {
         // Order: first the file I/O, whose submission may be slow. Until a wakeup is claimed, others can send it.
         self.driver.iter().for_each(|driver| driver.submit_transfers());
         let mut has_queued = false;
-
         while let Some(core) = self.cores.borrow_mut().pop() {
             let Some(wakeup) = self.mailboxes[core].claim_wakeup() else { continue };
             match self.driver.as_ref().zip(wakeup.eventfd()) {
