@@ -102,7 +102,8 @@ impl BufferPool {
         self.shrink_to(bytes);
     }
 
-    /// Releases what was not needed since the previous call. Call this every few seconds.
+    /// Releases what was not needed since the previous call. Call this every few minutes, because
+    /// memory costs more to fault in again than the records that fill it.
     pub fn release_unused(&self) {
         let peak_bytes = std::mem::take(&mut self.state.borrow_mut().peak_bytes);
         // The margin is for the gaps between buffers.

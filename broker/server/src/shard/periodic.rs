@@ -22,6 +22,8 @@ const IDLE_LEASE_INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Read-ahead data and idle files are kept for their reader at least this long, and at most twice as long.
 pub(super) const CACHE_AGING_INTERVAL: Duration = Duration::from_secs(5);
+/// As long as the default interval of retention, so that new records reuse what it frees. A shortage does not wait.
+const BUFFER_RELEASE_INTERVAL: Duration = Duration::from_secs(300);
 const MEMORY_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const TELEMETRY_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -85,9 +87,9 @@ pub(crate) fn start_without_broker(shard: &Rc<Shard>) {
     every(shard, CACHE_AGING_INTERVAL, async |it| {
         limit_open_files(it);
         it.partitions.log_dirs[0].cache.age();
-        host().buffers().release_unused();
         it.context.metadata_cache.clear();
     });
+    every(shard, BUFFER_RELEASE_INTERVAL, async |_| host().buffers().release_unused());
     every(shard, QUOTA_EXPIRY_INTERVAL, async |it| {
         it.quotas.remove_idle();
         it.controller.remove_idle_budgets();
