@@ -5,6 +5,8 @@
 #![allow(unsafe_code)]
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
+use std::borrow::Borrow;
+use std::fmt;
 use std::ops::{Deref, Range};
 use std::ptr::NonNull;
 use std::sync::Arc;
@@ -146,25 +148,34 @@ impl Drop for Buffer {
 /// A buffer whose filled pieces are shared while the rest is still being filled.
 pub(crate) struct SharedBuffer {
     buffer: Arc<Buffer>,
+    /// The space before the first piece.
+    head_bytes: usize,
     len: usize,
 }
 
 /// Immutable bytes, which are cheap to clone. Unlike [`Bytes`], a part of a [`SharedBuffer`] needs no allocation.
+#[doc(hidden)]
 #[derive(Clone)]
-pub(crate) enum Piece {
+pub enum Piece {
     Whole(Bytes),
     Part(Part),
 }
 
+#[doc(hidden)]
 #[derive(Clone)]
-pub(crate) struct Part {
+pub struct Part {
     buffer: Arc<Buffer>,
     range: Range<usize>,
 }
 
 impl SharedBuffer {
-    pub(crate) fn new(buffer: Buffer) -> Self {
-        Self { buffer: Arc::new(buffer), len: 0 }
+    pub(crate) fn new(buffer: Buffer, head_bytes: usize) -> Self {
+        assert!(head_bytes <= buffer.capacity, "buffer overrun");
+        Self { buffer: Arc::new(buffer), head_bytes, len: head_bytes }
+    }
+
+    pub(crate) fn capacity(&self) -> usize {
+        self.buffer.capacity
     }
 
     pub(crate) fn spare_capacity(&self) -> usize {
@@ -183,6 +194,15 @@ impl SharedBuffer {
         self.len = range.end;
         Piece::Part(Part { buffer: Arc::clone(&self.buffer), range })
     }
+
+    /// Returns `head` and all pieces, padded with zeros to the block size.
+    pub(crate) fn into_blocks(mut self, head: &[u8]) -> Bytes {
+        // SAFETY: the range is inside the buffer, and before every piece.
+        unsafe { std::slice::from_raw_parts_mut(self.buffer.start.as_ptr(), self.head_bytes) }
+            .copy_from_slice(head);
+        self.push(&[0; BLOCK_BYTES][..self.len.next_multiple_of(BLOCK_BYTES) - self.len], |_| {});
+        Bytes::from_owner(Part { buffer: self.buffer, range: 0..self.len })
+    }
 }
 
 impl Piece {
@@ -196,7 +216,26 @@ impl Piece {
         follows
     }
 
-    pub(crate) fn into_bytes(self) -> Bytes {
+    #[inline]
+    pub fn len(&self) -> usize {
+        match self {
+            Self::Whole(whole) => whole.len(),
+            Self::Part(part) => part.range.end - part.range.start,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub fn truncate(&mut self, bytes: usize) {
+        match self {
+            Self::Whole(whole) => whole.truncate(bytes),
+            Self::Part(Part { range, .. }) => range.end = range.start + bytes.min(range.len()),
+        }
+    }
+
+    pub fn into_bytes(self) -> Bytes {
         match self {
             Self::Whole(bytes) => bytes,
             Self::Part(part) => Bytes::from_owner(part),
@@ -213,6 +252,18 @@ impl Deref for Piece {
             Self::Whole(bytes) => bytes,
             Self::Part(part) => part.as_ref(),
         }
+    }
+}
+
+impl Borrow<[u8]> for Piece {
+    fn borrow(&self) -> &[u8] {
+        self
+    }
+}
+
+impl fmt::Debug for Piece {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Piece({} bytes)", self.len())
     }
 }
 

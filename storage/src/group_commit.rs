@@ -165,9 +165,8 @@ impl GroupCommit {
                     [Some(own), Some(shared)] => {
                         Box::pin(join(commit_log.commit(own), commit_log.commit(shared))).await.into()
                     }
-                    [own, shared] => {
-                        [commit_log.commit(own.or(shared).expect("a group has a round")).await; 2]
-                    }
+                    [Some(own), None] => [commit_log.commit_group(own.group).await.is_ok(); 2],
+                    [None, shared] => [commit_log.commit(shared.expect("a group has a round")).await; 2],
                 };
                 for (scheduled, flushed, destination) in group.logs.drain(..) {
                     let is_durable = outcomes[destination as usize];

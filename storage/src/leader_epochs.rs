@@ -34,6 +34,11 @@ impl LeaderEpochs {
         if self.entries.last().is_some_and(|last| last.epoch == epoch && last.start_offset <= offset) {
             return false;
         }
+        self.start_epoch(epoch, offset)
+    }
+
+    #[cold]
+    fn start_epoch(&mut self, epoch: i32, offset: i64) -> bool {
         let conflicts = |entry: &EpochStart| entry.epoch > epoch || entry.start_offset >= offset;
         let kept = self.entries.iter().position(conflicts).unwrap_or(self.entries.len());
         self.entries.truncate(kept);

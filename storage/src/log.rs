@@ -14,6 +14,7 @@
 
 mod activity;
 mod append;
+mod batches;
 mod commit;
 mod compact;
 mod deferred;
@@ -60,6 +61,7 @@ use protocol::records::batch::NO_TIMESTAMP;
 
 use self::activity::{Activities, Activity};
 pub use self::append::{AppendError, Appended, Offsets, Stamp};
+pub use self::batches::{Batches, Pieces, Slices};
 use self::commit::CommitState;
 use self::deferred::{DeferredJob, Pauses};
 use self::deletions::Deletions;
@@ -69,7 +71,7 @@ use self::end_offsets::EndOffsets;
 pub use self::entry::CheckpointMark;
 pub use self::export::ExportedSegment;
 pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
-pub use self::read::{ReadOutcome, ReadRequest, Slices};
+pub use self::read::{ReadOutcome, ReadRequest};
 use self::readers::Readers;
 use self::recent_writers::RecentWriters;
 use self::rejected::RejectedProducers;
@@ -376,6 +378,12 @@ impl Log {
         self.state.borrow().fence.clone()
     }
 
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_fenced(&self) -> bool {
+        self.state.borrow().fence.is_some()
+    }
+
     /// Resolves when the log stops accepting appends: with the error, or with `None` if the log was closed or
     /// deleted.
     pub fn failed(self: &Rc<Self>) -> LocalFuture<'static, Option<Error>> {
@@ -461,13 +469,18 @@ impl State {
     }
 
     /// The index of the segment that would hold `offset`.
+    #[inline]
     fn segment_of(&self, offset: i64) -> Option<usize> {
-        self.segments.partition_point(|segment| segment.base_offset <= offset).checked_sub(1)
+        let is_at_or_before = |segment: &Segment| segment.base_offset <= offset;
+        if self.segments.last().is_some_and(is_at_or_before) {
+            return Some(self.segments.len() - 1);
+        }
+        self.segments.partition_point(is_at_or_before).checked_sub(1)
     }
 
     fn segment_mut(&mut self, base_offset: i64) -> Option<&mut Segment> {
-        let at = self.segments.binary_search_by_key(&base_offset, |segment| segment.base_offset).ok()?;
-        Some(&mut self.segments[at])
+        let at = self.segment_of(base_offset)?;
+        Some(&mut self.segments[at]).filter(|it| it.base_offset == base_offset)
     }
 
     fn open_mut(&mut self, base_offset: i64) -> Option<&mut OpenSegment> {
@@ -475,8 +488,7 @@ impl State {
     }
 
     fn segment(&self, base_offset: i64) -> Option<&Segment> {
-        let at = self.segments.binary_search_by_key(&base_offset, |segment| segment.base_offset).ok()?;
-        Some(&self.segments[at])
+        Some(&self.segments[self.segment_of(base_offset)?]).filter(|it| it.base_offset == base_offset)
     }
 
     /// The unsealed segments, oldest first. There are few of them, however long the log is.

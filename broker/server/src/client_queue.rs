@@ -200,6 +200,7 @@ impl Turns<'_> {
         self.poll_queued(position, context)
     }
 
+    #[cold]
     fn poll_queued(&mut self, position: Position, context: &Context<'_>) -> Poll<()> {
         let queue = self.queue;
         let mut tasks = queue.tasks.borrow_mut();

@@ -4,6 +4,7 @@ use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,9 +67,27 @@ impl Connection {
     }
 }
 
-/// The client behind a request: its address, listener, identity and per-connection state.
+/// The client behind a request: its address, listener, identity and per-connection state. Each waiting
+/// request holds a clone.
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub(crate) struct Caller(Rc<CallerState>);
+
+impl From<CallerState> for Caller {
+    fn from(state: CallerState) -> Self {
+        Self(Rc::new(state))
+    }
+}
+
+impl Deref for Caller {
+    type Target = CallerState;
+
+    fn deref(&self) -> &CallerState {
+        &self.0
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct CallerState {
     pub(crate) peer: SocketAddr,
     /// The listener that the client connected to. Responses give brokers' addresses on the same listener.
     pub(crate) listener: Arc<str>,

@@ -14,7 +14,7 @@ use cluster::metadata::MetadataRecord;
 use foldhash::fast::FixedState;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::FetchResponseWriter;
-use reactor::host;
+use reactor::{Message, host, recent_ns};
 use storage::disk::LocalFuture;
 
 use crate::context::CoreContext;
@@ -39,7 +39,7 @@ mod watch;
 
 pub(crate) use connection::ConnectionFetchState;
 use fetcher::Fetcher;
-use messages::{Command, FetcherId, Queue, Report};
+use messages::{Command, FetcherId, Queue, Report, Results};
 use sessions::{FetchSessionCache, NewSession, session_core};
 
 /// One core's fetch sessions and endpoints of the links. The maps have a fixed seed, so simulated runs are
@@ -70,7 +70,7 @@ pub(crate) enum Admission {
 /// The watches' reports for one fetcher.
 #[derive(Default)]
 struct Inbox {
-    reports: Queue<Report>,
+    reports: Queue<Box<Report>>,
     /// The number of cores that the current fetch reads from; `None` between fetches.
     cores_in_use: Cell<Option<usize>>,
 }
@@ -144,7 +144,7 @@ impl FetchService {
     /// Checks an incremental request against its session, and moves the session to the next epoch.
     pub(crate) fn advance_session(&self, id: i32, epoch: i32, uses_ids: bool) -> Admission {
         let advance =
-            move |owner: &Self| owner.sessions.borrow_mut().advance(id, epoch, uses_ids, host().wall_ms());
+            move |owner: &Self| owner.sessions.borrow_mut().advance(id, epoch, uses_ids, recent_ms());
         let core = session_core(id, self.context.cores);
         if core == self.context.core {
             return Admission::Local(advance(self));
@@ -160,7 +160,7 @@ impl FetchService {
     pub(crate) fn open_session(&self, core: usize, session: NewSession) -> LocalFuture<'static, i32> {
         self.context.mailbox.on(core, move |owner: &Rc<Self>| {
             let new_id = || (host().random() >> 33) as i32;
-            let opened = owner.sessions.borrow_mut().open(session, new_id, host().wall_ms());
+            let opened = owner.sessions.borrow_mut().open(session, new_id, recent_ms());
             let (id, evicted) = opened.unwrap_or_default();
             release(owner, evicted);
             Box::pin(std::future::ready(id))
@@ -199,11 +199,13 @@ impl FetchService {
     }
 
     #[inline]
-    fn deliver_report(self: &Rc<Self>, id: FetcherId, mut report: Report) {
+    fn deliver_report(self: &Rc<Self>, mut report: Box<Report>) {
+        let id = report.fetcher;
         let inbox = self.inboxes.borrow().get(&id).cloned();
         if inbox.as_ref().is_none_or(|it| it.cores_in_use.get().is_none()) {
             // No records are held between fetches, because they may be deleted before the next one.
-            report.results = None;
+            report.results = Results::new();
+            report.is_outdated = true;
             // After a core's first such push, the next fetch usually comes soon enough.
             if report.has_advanced
                 && inbox.as_ref().is_none_or(|it| it.reports.any(|it| it.core == report.core))
@@ -253,11 +255,21 @@ fn send_command(service: &Rc<FetchService>, core: usize, id: FetcherId, command:
 }
 
 #[inline]
-fn send_report(service: &Rc<FetchService>, core: usize, id: FetcherId, report: Report) {
+fn send_report(service: &Rc<FetchService>, core: usize, report: Box<Report>) {
     if core == service.context.core {
-        return service.deliver_report(id, report);
+        return service.deliver_report(report);
     }
-    host().send(core, Box::new(move || mailbox::local::<FetchService>().deliver_report(id, report)));
+    host().send_message(core, report);
+}
+
+impl Message for Report {
+    fn deliver(self: Box<Self>) {
+        mailbox::local::<FetchService>().deliver_report(self);
+    }
+}
+
+fn recent_ms() -> i64 {
+    (recent_ns() / 1_000_000).cast_signed()
 }
 
 /// A fetcher that is outside the session cache. Dropping the lease releases its subscriptions on all cores.
@@ -282,6 +294,10 @@ impl FetcherLease {
         if core == service.context.core {
             return service.sessions.borrow_mut().take(session_id).map(|fetcher| Self::of(service, fetcher));
         }
+        Box::pin(Self::take_from(core, service, session_id)).await
+    }
+
+    async fn take_from(core: usize, service: &Rc<FetchService>, session_id: i32) -> Result<Self, ErrorCode> {
         let taking = service.context.mailbox.on(core, move |owner: &Rc<FetchService>| {
             let taken = owner.sessions.borrow_mut().take(session_id);
             Box::pin(std::future::ready(taken.inspect(|fetcher| owner.detach(fetcher.id))))

@@ -80,6 +80,7 @@ pub(crate) struct ApiMetrics {
     pub(crate) response_bytes: u64,
     /// Time from reading a complete request until its response is written.
     pub(crate) latency_ns: Histogram,
+    phases: RequestPhases,
     /// Errors in responses, by the name of their code.
     pub(crate) errors: BTreeMap<&'static str, u64>,
 }
@@ -88,7 +89,7 @@ pub(crate) struct ApiMetrics {
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     apis: RefCell<BTreeMap<i16, ApiMetrics>>,
-    phases: RefCell<RequestPhases>,
+
     pub(crate) connections_refused: Counter,
     pub(crate) handshakes_failed: Counter,
     /// Connections migrated to the core that owns their partitions or groups.
@@ -190,9 +191,9 @@ impl Metrics {
         response_bytes: usize,
         completion: &Completion,
     ) {
-        self.phases.borrow_mut().record(timing, completion);
         let mut apis = self.apis.borrow_mut();
         let api = apis.entry(timing.api).or_default();
+        api.phases.record(timing, completion);
         api.requests += 1;
         api.request_bytes += u64::from(timing.request_bytes);
         api.response_bytes += response_bytes as u64;
@@ -268,7 +269,7 @@ impl Metrics {
         Snapshot {
             values,
             apis: self.apis.borrow().clone(),
-            phases: self.phases.borrow().clone(),
+
             follower_fetched_bytes: self.follower_fetched_bytes.get(),
             durable_ns: self.durable_ns.borrow().clone(),
             flushes: self.flushes.borrow().clone(),
@@ -285,7 +286,6 @@ pub struct Snapshot {
     /// The known values of the metrics that have one series per core, by name.
     pub(crate) values: BTreeMap<&'static str, Number>,
     pub(crate) apis: BTreeMap<i16, ApiMetrics>,
-    phases: RequestPhases,
     follower_fetched_bytes: u64,
     pub(crate) durable_ns: Histogram,
     pub(crate) flushes: FlushMetrics,

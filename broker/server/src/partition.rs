@@ -3,7 +3,7 @@
 //! Each partition is owned by exactly one core. A closed partition holds no file and almost no memory. The
 //! first request opens its log, and requests that arrive meanwhile are served in order.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use protocol::error_code::ErrorCode;
@@ -102,6 +102,8 @@ pub(crate) struct Partition {
     meter: PartitionMeter,
     pub(crate) subscribers: Subscribers,
     sweep: Sweep,
+    /// Its core no longer finds it by its id.
+    is_removed: Cell<bool>,
 }
 
 impl Partition {
@@ -133,7 +135,13 @@ impl Partition {
             pending_markers: PendingMarkers::default(),
             subscribers: Subscribers::default(),
             sweep: Sweep::default(),
+            is_removed: Cell::new(false),
         }
+    }
+
+    /// Whether a lookup of its id would return it.
+    pub(crate) fn is_served(&self) -> bool {
+        !self.is_removed.get() && !self.log_dir.borrow().health.is_offline()
     }
 
     /// The log, if it is open.

@@ -160,7 +160,7 @@ struct RequestState {
     outline: Outline,
     /// The partitions of this core that have no outcome yet.
     own: Batch,
-    appends: Appends,
+    appends: Box<Appends>,
 }
 
 impl Reusable for Box<RequestState> {

@@ -171,7 +171,7 @@ impl Header {
         self.write(&mut writer);
         let length = i32::try_from(writer.len() - 4 + body.len()).expect("a response is smaller than 2 GiB");
         writer.written_mut()[..4].copy_from_slice(&length.to_be_bytes());
-        Reply::Now(Response { parts: vec![writer.into_bytes(), body] })
+        Reply::Now(Response::from_parts([writer.into_bytes(), body]))
     }
 
     /// Logs that a response cannot be encoded in the requested version, which is a broker bug, and closes the
@@ -181,6 +181,9 @@ impl Header {
         Reply::Close(CloseReason::Unencodable)
     }
 }
+
+/// After the API key, the version, the correlation id and its own length.
+const CLIENT_ID_AT: usize = 10;
 
 /// Parses the request header. An unsupported version closes the connection, except for ApiVersions, which
 /// responds with an error.
@@ -202,7 +205,8 @@ pub(crate) fn parse(mut frame: Bytes, metrics: &Rc<Metrics>) -> Result<Request<B
     }
     let start = frame.len() - reader.remaining();
     let header = Header { key, version, correlation_id, metrics: metrics.clone() };
-    let client_id = client_id.map_or_else(Bytes::new, |id| frame.slice_ref(id));
+    let client_id =
+        client_id.map_or_else(Bytes::new, |id| frame.slice(CLIENT_ID_AT..CLIENT_ID_AT + id.len()));
     frame.advance(start);
     Ok(Request { header, client_id, body: frame })
 }

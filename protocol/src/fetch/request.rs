@@ -17,6 +17,8 @@ const PARTITION_BYTES_MIN: usize = 16;
 /// on the wire, and few brokers have this many partitions in total.
 const ENTRIES_MAX: usize = 500_000;
 
+/// The id 0 and the epoch -1.
+const NO_SESSION: [u8; 8] = [0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff];
 const VALIDATED: &str = "the request was validated in parse";
 
 /// A fully validated request body, so iterating cannot fail. Fields that the version lacks have Kafka's
@@ -53,16 +55,19 @@ impl<'a> FetchRequestView<'a> {
         }
         let layout = Layout(version);
         let mut r = Reader::with_budget(body, ENTRIES_MAX);
+        let replica_id = if version < REPLICA_STATE_FROM { r.i32()? } else { -1 };
+        let limits: [u8; 13] = r.fixed()?;
+        let session: [u8; 8] = if version >= SESSIONS_FROM { r.fixed()? } else { NO_SESSION };
         let mut it = Self {
             cluster_id: None,
-            replica_id: if version < REPLICA_STATE_FROM { r.i32()? } else { -1 },
+            replica_id,
             replica_epoch: -1,
-            max_wait_ms: r.i32()?,
-            min_bytes: r.i32()?,
-            max_bytes: r.i32()?,
-            isolation_level: r.i8()?,
-            session_id: if version >= SESSIONS_FROM { r.i32()? } else { 0 },
-            session_epoch: if version >= SESSIONS_FROM { r.i32()? } else { -1 },
+            max_wait_ms: i32_at(&limits, 0),
+            min_bytes: i32_at(&limits, 4),
+            max_bytes: i32_at(&limits, 8),
+            isolation_level: limits[12].cast_signed(),
+            session_id: i32_at(&session, 0),
+            session_epoch: i32_at(&session, 4),
             rack_id: &[],
             partition_count: 0,
             forgotten_partition_count: 0,
@@ -337,13 +342,17 @@ impl Layout {
     }
 }
 
+#[inline]
+fn i32_at(bytes: &[u8], at: usize) -> i32 {
+    i32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
+}
+
 /// Reads a partition's untagged fields in the flexible versions, with a single bounds check, since a fetch
 /// may list a thousand partitions.
 #[inline]
 fn read_fixed(r: &mut Reader<'_>) -> Result<FetchPartition, DecodeError> {
-    const BYTES: usize = 32;
-    let bytes: &[u8; BYTES] = r.take(BYTES)?.try_into().expect("take returns exactly BYTES bytes");
-    let i32_at = |at: usize| i32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
+    let bytes: [u8; 32] = r.fixed()?;
+    let i32_at = |at: usize| i32_at(&bytes, at);
     let i64_at = |at: usize| i64::from(i32_at(at)) << 32 | i64::from(i32_at(at + 4) as u32);
     Ok(FetchPartition {
         index: i32_at(0),

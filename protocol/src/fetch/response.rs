@@ -1,22 +1,18 @@
 //! Writes a Fetch response incrementally, as a list of slices.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::pipelining::PipelineStatus;
 use super::{
     FLEXIBLE_FROM, LOG_START_OFFSET_FROM, NODE_ENDPOINTS_FROM, RACKS_FROM, SESSIONS_FROM, TOPIC_IDS_FROM,
     VERSIONS,
 };
-use crate::api_key::ApiKey;
+
 use crate::error_code::ErrorCode;
-use crate::frame::{FrameStart, begin_frame, encode_response_head, end_frame};
+use crate::frame::{FrameStart, begin_frame, end_frame};
 use crate::leader_hint::{CurrentLeader, NodeEndpoint, write_node_endpoints};
 use crate::primitives::{EncodeError, Writer};
 use crate::topic_key::TopicKey;
-
-/// The framing of a response up to this size is copied to a buffer that it shares with others.
-const SHARED_FRAMING_BYTES_MAX: usize = 1 << 10;
-const SHARED_BUFFER_BYTES: usize = 4 << 10;
 
 /// One partition's part of the response, without the records. Fields that the version lacks are omitted.
 #[derive(Clone, Copy, Debug)]
@@ -73,8 +69,8 @@ impl FetchPartitionResponse<'_> {
 }
 
 /// A reusable writer of response frames; one per core is enough. Topics and partitions are written in call
-/// order and must match the declared counts. A response costs at most two allocations, regardless of its number
-/// of partitions, and a small one none.
+/// order and must match the declared counts. A response costs two allocations, regardless of its number of
+/// partitions.
 #[derive(Debug, Default)]
 pub struct FetchResponseWriter {
     w: Writer,
@@ -87,7 +83,6 @@ pub struct FetchResponseWriter {
     partitions_left: usize,
     /// The size of the previous response without its records, used as the initial capacity of the next.
     bytes_expected: usize,
-    shared: BytesMut,
 }
 
 impl FetchResponseWriter {
@@ -108,17 +103,27 @@ impl FetchResponseWriter {
         if !VERSIONS.contains(&version) {
             return Err(EncodeError::Version { message: "FetchResponse", version });
         }
-        if self.bytes_expected > SHARED_FRAMING_BYTES_MAX {
+        if self.bytes_expected > 0 {
             self.w = Writer::with_capacity(std::mem::take(&mut self.bytes_expected));
         }
         let w = &mut self.w;
         w.clear();
         self.frame = Some(begin_frame(w));
-        encode_response_head(w, ApiKey::Fetch, version, correlation_id);
-        w.i32(throttle_time_ms);
-        if version >= SESSIONS_FROM {
-            w.i16(error_code.0);
-            w.i32(session_id);
+        if version >= FLEXIBLE_FROM {
+            // The header has no tags.
+            let mut fixed = [0; 15];
+            fixed[..4].copy_from_slice(&correlation_id.to_be_bytes());
+            fixed[5..9].copy_from_slice(&throttle_time_ms.to_be_bytes());
+            fixed[9..11].copy_from_slice(&error_code.0.to_be_bytes());
+            fixed[11..].copy_from_slice(&session_id.to_be_bytes());
+            w.raw(&fixed);
+        } else {
+            w.i32(correlation_id);
+            w.i32(throttle_time_ms);
+            if version >= SESSIONS_FROM {
+                w.i16(error_code.0);
+                w.i32(session_id);
+            }
         }
         w.array_len(Some(topic_count), version >= FLEXIBLE_FROM)?;
         self.records.clear();
@@ -150,23 +155,32 @@ impl FetchResponseWriter {
         response: &FetchPartitionResponse<'_>,
         records: impl IntoIterator<Item = Bytes>,
     ) -> Result<(), EncodeError> {
+        let first = self.records.len();
+        self.records.extend(records.into_iter().filter(|part| !part.is_empty()).map(|part| (0, part)));
+        let records_bytes = self.records[first..].iter().map(|(_, part)| part.len()).sum();
+        let position = self.partition_framing(response, records_bytes)?;
+        self.records[first..].iter_mut().for_each(|(at, _)| *at = position);
+        Ok(())
+    }
+
+    /// Adds a partition whose records the caller keeps. Returns the position in the framing where they belong.
+    #[doc(hidden)]
+    pub fn partition_framing(
+        &mut self,
+        response: &FetchPartitionResponse<'_>,
+        records_bytes: usize,
+    ) -> Result<usize, EncodeError> {
         assert!(self.partitions_left > 0, "partitions must match the declared count");
         self.fixed_fields(response)?;
-        let (first, mut records_bytes) = (self.records.len(), 0);
-        for part in records.into_iter().filter(|part| !part.is_empty()) {
-            records_bytes += part.len();
-            self.records.push((0, part));
-        }
         self.w.array_len(Some(records_bytes), self.is_flexible())?;
         let position = self.w.len();
-        self.records[first..].iter_mut().for_each(|(at, _)| *at = position);
         self.records_bytes += records_bytes;
         if self.is_flexible() {
             self.tagged_fields(response)?;
         }
         self.partitions_left -= 1;
         self.close_topic();
-        Ok(())
+        Ok(position)
     }
 
     #[inline]
@@ -180,7 +194,11 @@ impl FetchResponseWriter {
         fixed[6..14].copy_from_slice(&response.high_watermark.to_be_bytes());
         fixed[14..22].copy_from_slice(&response.last_stable_offset.to_be_bytes());
         fixed[22..].copy_from_slice(&response.log_start_offset.to_be_bytes());
-        w.raw(if version >= LOG_START_OFFSET_FROM { &fixed } else { &fixed[..22] });
+        if version >= LOG_START_OFFSET_FROM {
+            w.raw(&fixed)
+        } else {
+            w.raw(&fixed[..22])
+        }
         w.array_len(response.aborted_transactions.map(<[_]>::len), flexible)?;
         for transaction in response.aborted_transactions.unwrap_or_default() {
             w.i64(transaction.producer_id);
@@ -203,7 +221,7 @@ impl FetchResponseWriter {
             response.snapshot_id.is_some(),
         ];
         let w = &mut self.w;
-        w.unsigned_varint(set.iter().filter(|is_set| **is_set).count() as u32);
+        w.u8(set.into_iter().map(u8::from).sum());
         if let Some(diverging) = response.diverging_epoch {
             let start = w.begin_tag(0);
             w.i32(diverging.epoch);
@@ -232,41 +250,13 @@ impl FetchResponseWriter {
     }
 
     /// Finishes the frame and appends its slices to `out`, starting with the length prefix.
-    #[inline]
     pub fn finish(
         &mut self,
         node_endpoints: &[NodeEndpoint<'_>],
         out: &mut Vec<Bytes>,
     ) -> Result<(), EncodeError> {
-        if self.version >= NODE_ENDPOINTS_FROM {
-            write_node_endpoints(&mut self.w, node_endpoints)?;
-        } else if self.is_flexible() {
-            self.w.no_tags();
-        }
-        self.finish_frame(out)
-    }
-
-    /// Like [`Self::finish`], for a follower that has asked for pipelining.
-    #[doc(hidden)]
-    pub fn finish_pipelined(
-        &mut self,
-        status: &PipelineStatus,
-        out: &mut Vec<Bytes>,
-    ) -> Result<(), EncodeError> {
-        assert!(self.is_flexible(), "only a flexible request can ask for pipelining");
-        status.write_tags(&mut self.w)?;
-        self.finish_frame(out)
-    }
-
-    fn finish_frame(&mut self, out: &mut Vec<Bytes>) -> Result<(), EncodeError> {
-        assert!(
-            self.topics_left == 0 && self.partitions_left == 0,
-            "topics and partitions must match the declared counts"
-        );
-        let frame = self.frame.take().expect("begin must be called before finish");
-        end_frame(&mut self.w, frame, self.records_bytes)?;
-        self.bytes_expected = self.w.len();
-        let mut rest = self.take_framing();
+        let mut rest = std::mem::take(self.finish_framing(node_endpoints, None)?).into_bytes();
+        self.bytes_expected = rest.len();
         let mut written = 0;
         for (at, records) in self.records.drain(..) {
             if at > written {
@@ -281,15 +271,28 @@ impl FetchResponseWriter {
         Ok(())
     }
 
-    fn take_framing(&mut self) -> Bytes {
-        if self.w.len() > SHARED_FRAMING_BYTES_MAX {
-            return std::mem::take(&mut self.w).into_bytes();
+    /// Finishes the frame, and returns it without its records. `pipeline` is for a follower that has asked for it.
+    #[doc(hidden)]
+    pub fn finish_framing(
+        &mut self,
+        node_endpoints: &[NodeEndpoint<'_>],
+        pipeline: Option<&PipelineStatus>,
+    ) -> Result<&mut Writer, EncodeError> {
+        assert!(
+            self.topics_left == 0 && self.partitions_left == 0,
+            "topics and partitions must match the declared counts"
+        );
+        if let Some(status) = pipeline {
+            assert!(self.is_flexible(), "only a flexible request can ask for pipelining");
+            status.write_tags(&mut self.w)?;
+        } else if self.version >= NODE_ENDPOINTS_FROM {
+            write_node_endpoints(&mut self.w, node_endpoints)?;
+        } else if self.is_flexible() {
+            self.w.no_tags();
         }
-        if !self.shared.try_reclaim(self.w.len()) {
-            self.shared = BytesMut::with_capacity(SHARED_BUFFER_BYTES);
-        }
-        self.shared.extend_from_slice(self.w.written());
-        self.shared.split().freeze()
+        let frame = self.frame.take().expect("begin must be called before finish");
+        end_frame(&mut self.w, frame, self.records_bytes)?;
+        Ok(&mut self.w)
     }
 
     #[inline]

@@ -94,7 +94,11 @@ impl<'w> ProduceResponseWriter<'w> {
         fixed[6..14].copy_from_slice(&response.base_offset.to_be_bytes());
         fixed[14..22].copy_from_slice(&response.log_append_time_ms.to_be_bytes());
         fixed[22..].copy_from_slice(&response.log_start_offset.to_be_bytes());
-        w.raw(if version >= LOG_START_OFFSET_FROM { &fixed } else { &fixed[..22] });
+        if version >= LOG_START_OFFSET_FROM {
+            w.raw(&fixed)
+        } else {
+            w.raw(&fixed[..22])
+        }
         if flexible && response.record_errors.is_empty() && response.error_message.is_none() {
             w.raw(&NO_ERRORS);
         } else if version >= RECORD_ERRORS_FROM {

@@ -46,7 +46,7 @@ impl GroupBuilder {
         let needed = self.bytes_with(FRAME_HEADER_BYTES + header.bytes);
         if self.buffer.as_ref().is_none_or(|buffer| buffer.capacity() < needed) {
             let mut larger = disk.buffer(needed.max(self.last_bytes).next_power_of_two());
-            larger.extend(self.buffer.as_ref().map_or(&[][..], Buffer::as_ref));
+            self.buffer.iter().for_each(|smaller| larger.extend(smaller.as_ref()));
             self.buffer = Some(larger);
         }
         let buffer = self.buffer.as_mut().expect("the buffer was just allocated");
@@ -75,7 +75,7 @@ impl GroupBuilder {
         let mut buffer = self.buffer.take().expect("a group has at least one frame");
         let (version, stored_bytes) = (COMMIT_LOG_VERSION, buffer.len());
         let header = GroupHeader { version, number, completed, in_flight_bytes, stored_bytes };
-        sectors::write(buffer.as_mut(), 0, &header.encode(salt));
+        buffer.as_mut()[..GROUP_HEADER_BYTES].copy_from_slice(&header.encode(salt));
         buffer.pad_to_block();
         sectors::stamp(buffer.as_mut(), number.sequence);
         (self.frame_bytes, self.last_bytes) = (0, buffer.len());

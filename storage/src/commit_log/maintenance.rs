@@ -17,9 +17,8 @@ impl CommitLog {
     /// Whether [`Self::maintain`] has work to do. Cheap enough to call after each flush.
     pub fn needs_maintenance(&self) -> bool {
         self.needs_space()
-            || self.needs_turn_to_grow()
             || self.needs_write_back()
-            || self.forwarder.iter().any(|it| it.needs_file())
+            || self.forwarder.iter().any(|it| it.needs_file() || self.needs_turn_to_grow())
     }
 
     fn needs_space(&self) -> bool {

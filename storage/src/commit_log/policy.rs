@@ -127,16 +127,17 @@ impl Policy {
     /// Records a write that a client waited for. Call in the order of completion.
     #[inline]
     pub(super) fn record_write(&mut self, time_ns: Range<u64>) {
-        let found = self.stalls.record(&time_ns).map(|write_ns| {
+        if let Some(write_ns) = self.stalls.record(&time_ns) {
             let wanted_ns = write_ns * INTERVAL_PERCENT / 100;
             let interval_ns_max = match self.throttle {
                 Some(earlier) => earlier.interval_ns_max,
                 None => (wanted_ns * INTERVAL_GROWTH_MAX).min(INTERVAL_NS_MAX),
             };
             let until_ns = time_ns.end + THROTTLED_NS;
-            Throttle { interval_ns: wanted_ns.min(interval_ns_max), interval_ns_max, until_ns }
-        });
-        self.throttle = found.or(self.throttle).filter(|it| time_ns.end < it.until_ns);
+            self.throttle =
+                Some(Throttle { interval_ns: wanted_ns.min(interval_ns_max), interval_ns_max, until_ns });
+        }
+        self.throttle.take_if(|it| time_ns.end >= it.until_ns);
     }
 
     /// Whether a large group starts while another is in flight.

@@ -203,9 +203,14 @@ impl Regions {
         assert!(self.free.remove(&(self.count() as u64 - 1)), "only a free region is removed");
     }
 
-    /// The next step towards having a quarter of the file, and at least one region, free.
+    /// Whether a quarter of the file, and at least one region, is free.
+    pub(super) fn has_enough_free(&self) -> bool {
+        self.free.len() >= (self.count() / 4).max(1)
+    }
+
+    /// The next step towards that.
     pub(super) fn next_step(&self, may_grow: bool, may_reclaim: bool) -> Option<Step> {
-        if self.free.len() >= (self.count() / 4).max(1) {
+        if self.has_enough_free() {
             return None;
         }
         let oldest = self.live.front().filter(|_| may_reclaim && self.live.len() > 1);

@@ -175,6 +175,9 @@ impl CommitLog {
             return None;
         }
         let (regions, spare_bytes) = (self.regions.borrow(), self.disk.spare_bytes());
+        if spare_bytes > 0 && !space.is_mark_due && regions.has_enough_free() {
+            return None;
+        }
         let may_grow = may_grow && self.has_spare_space();
         if space.file.is_none() {
             let is_due = space.missed_flushes

@@ -21,7 +21,7 @@ const GROUPS_IN_FLIGHT_MAX: usize = 2;
 
 /// Groups are numbered in the order in which they are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct GroupId(pub(super) u64);
+pub(crate) struct GroupId(pub(super) u64);
 
 /// The commit log that a frame goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(crate) enum Destination {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Round {
     pub(crate) destination: Destination,
-    pub(super) group: GroupId,
+    pub(crate) group: GroupId,
 }
 
 impl GroupId {
@@ -78,6 +78,9 @@ pub(super) struct Writer {
     pub(super) written: WriteStats,
 }
 
+/// That of a write. The error is boxed, because it is large and rare.
+type Outcome = Result<(), Box<Error>>;
+
 struct GroupInFlight {
     slot: Slot,
     number: GroupNumber,
@@ -85,7 +88,7 @@ struct GroupInFlight {
     batches: usize,
     start_ns: Option<u64>,
     /// Set once the write has ended.
-    outcome: Option<Result<(), Error>>,
+    outcome: Option<Outcome>,
 }
 
 impl Writer {
@@ -98,14 +101,17 @@ impl Writer {
         self.builder.is_empty() && self.in_flight.is_empty()
     }
 
-    /// Removes the oldest group if its write has succeeded.
-    fn take_durable(&mut self) -> Option<GroupInFlight> {
-        self.in_flight.front().filter(|it| matches!(it.outcome, Some(Ok(()))))?;
-        let group = self.in_flight.pop_front()?;
+    /// Whether the oldest group's write has succeeded.
+    fn has_durable(&self) -> bool {
+        self.in_flight.front().is_some_and(|it| matches!(it.outcome, Some(Ok(()))))
+    }
+
+    fn take_durable(&mut self) -> GroupInFlight {
+        let group = self.in_flight.pop_front().expect("a group is durable");
         self.completed.0 += 1;
         assert_eq!(group.number.sequence, self.completed.0 as u32, "groups complete in order");
         self.last_written = group.number;
-        Some(group)
+        group
     }
 
     /// The most severe error of the writes in flight, once all have ended. Until then, one could still
@@ -114,7 +120,10 @@ impl Writer {
         if self.in_flight.is_empty() || self.in_flight.iter().any(|it| it.outcome.is_none()) {
             return None;
         }
-        self.in_flight.iter().filter_map(|it| it.outcome.clone()?.err()).min_by_key(Error::is_transient)
+        self.in_flight
+            .iter()
+            .filter_map(|it| Some(*it.outcome.clone()?.err()?))
+            .min_by_key(Error::is_transient)
     }
 }
 
@@ -155,7 +164,7 @@ impl CommitLog {
             Some(forwarder) => forwarder.stage(membership, header, batches),
             None => self.reserve(FRAME_HEADER_BYTES + header.bytes).err().unwrap_or_else(|| {
                 let flushed = Flushed::committed(batches.len(), header.bytes);
-                self.writer.borrow_mut().staged.push(Weak::clone(&membership.member));
+                self.add_member(membership);
                 Staging::Staged(self.push(header, batches).own(), flushed)
             }),
         };
@@ -163,6 +172,14 @@ impl CommitLog {
             self.backlog.borrow_mut().count_committed(header.bytes);
         }
         staging
+    }
+
+    fn add_member(&self, membership: &Membership) {
+        let staged = &mut self.writer.borrow_mut().staged;
+        if self.options.sharing.is_some() && staged.is_empty() {
+            self.active_cores.record(self.id.core, self.members.len());
+        }
+        staged.push(Weak::clone(&membership.member));
     }
 
     /// Ensures that the next group has space for more frames of this size.
@@ -226,17 +243,14 @@ impl CommitLog {
     pub(crate) async fn commit(&self, Round { destination, group }: Round) -> bool {
         match self.forwarder.as_ref().filter(|_| destination == Destination::Shared) {
             Some(forwarder) => forwarder.commit(group, self.members.len()).await,
-            None => {
-                self.active_cores.record(self.id.core, self.members.len());
-                self.commit_group(group).await.is_ok()
-            }
+            None => self.commit_group(group).await.is_ok(),
         }
     }
 
     /// Resolves when the group has completed; the first caller writes it. If the write fails for lack of
     /// space or memory, its logs roll back their appends. Any other error is permanent, because the state on
     /// disk is unknown.
-    async fn commit_group(&self, group: GroupId) -> Result<(), Error> {
+    pub(crate) async fn commit_group(&self, group: GroupId) -> Result<(), Error> {
         let has_started = || self.writer.borrow().next > group;
         let has_bytes = |bytes| self.writer.borrow().builder.frame_bytes() >= bytes;
         let may_start = || self.writer.borrow().in_flight.is_empty() || self.may_overlap(has_bytes);
@@ -266,7 +280,7 @@ impl CommitLog {
         let (mut write, position, data) = self.start_write();
         let sync = if self.options.durability == Durability::Synced { Sync::Durable } else { Sync::Later };
         if let Some(failure) = self.failure() {
-            write.outcome = Some(Err(failure));
+            write.outcome = Some(Err(failure.into()));
             return;
         }
         let idle = self.writer.borrow_mut().idle_slots.pop();
@@ -274,7 +288,7 @@ impl CommitLog {
         slot.start(position, data, sync);
         let written = poll_fn(|context| slot.poll(context)).await;
         self.writer.borrow_mut().idle_slots.push(slot);
-        write.outcome = Some(written.map_err(|error| Error::io(&self.name, error)));
+        write.outcome = Some(written.map_err(|error| Error::io(&self.name, error).into()));
     }
 
     /// Returns the next group with its file position.
@@ -309,13 +323,14 @@ impl CommitLog {
     }
 
     /// Records the outcome of a write, and completes the groups that this decides.
-    fn end_write(&self, group: GroupId, outcome: Result<(), Error>) {
+    fn end_write(&self, group: GroupId, outcome: Outcome) {
         let at = (group.0 - self.writer.borrow().completed.0) as usize;
         assert!(
             self.writer.borrow_mut().in_flight[at].outcome.replace(outcome).is_none(),
             "a write ends once"
         );
-        for group in std::iter::from_fn(|| self.writer.borrow_mut().take_durable()) {
+        while self.writer.borrow().has_durable() {
+            let group = self.writer.borrow_mut().take_durable();
             if let Some((start_ns, end_ns)) = group.start_ns.zip(self.recent_ns()) {
                 self.policy.borrow_mut().record_group(
                     start_ns..end_ns,
@@ -368,12 +383,12 @@ struct GroupWrite<'a> {
     commit_log: &'a CommitLog,
     group: GroupId,
     /// `None` if the write was cancelled.
-    outcome: Option<Result<(), Error>>,
+    outcome: Option<Outcome>,
 }
 
 impl Drop for GroupWrite<'_> {
     fn drop(&mut self) {
-        let cancelled = || Err(Error::Fenced("a group commit was cancelled".to_owned()));
+        let cancelled = || Err(Error::Fenced("a group commit was cancelled".to_owned()).into());
         self.commit_log.end_write(self.group, self.outcome.take().unwrap_or_else(cancelled));
     }
 }

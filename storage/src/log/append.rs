@@ -1,7 +1,7 @@
 //! Appending: checks the producer's sequence number, assigns offsets and copies the batch into the tail, all
 //! synchronously.
 
-use protocol::records::batch::{self, BatchError, BatchHeader};
+use protocol::records::batch::{self, BatchError, BatchHeader, BatchView};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::legacy::Entry;
 
@@ -298,6 +298,19 @@ impl State {
 impl BatchInfo {
     #[inline]
     fn of_single_batch(bytes: &[u8], offsets: Offsets) -> Result<Self, AppendError> {
+        match BatchView::parse(bytes)
+            .ok()
+            .filter(|it| it.batch_len() == bytes.len())
+            .and_then(|it| Self::of(&it))
+        {
+            Some(info) => Ok(info),
+            None => Self::of_single_entry(bytes, offsets),
+        }
+    }
+
+    /// Accepts an older format, or finds out what is wrong.
+    #[cold]
+    fn of_single_entry(bytes: &[u8], offsets: Offsets) -> Result<Self, AppendError> {
         let entry = Entry::parse(bytes).map_err(|error| AppendError::NotABatch(reason(&error)))?;
         if entry.stored().len() != bytes.len() {
             return Err(AppendError::NotABatch("trailing bytes after the batch"));

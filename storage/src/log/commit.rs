@@ -145,7 +145,7 @@ impl Log {
 
     /// Stages the pending batches in the commit log's next group, unless they exceed `bytes_max`.
     pub(crate) fn stage(&self, bytes_max: usize) -> Staging {
-        let is_due = self.needs_flush() || self.needs_second_frame();
+        let is_due = self.state.borrow().allows_flush() || self.needs_second_frame();
         let Some(committer) = self.commit.committer.get().filter(|_| is_due) else {
             return Staging::Rejected;
         };

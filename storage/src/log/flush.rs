@@ -18,10 +18,7 @@ impl Log {
     /// [`GroupCommit`](crate::group_commit::GroupCommit), or spawn [`Self::flush`].
     pub fn needs_flush(&self) -> bool {
         let state = self.state.borrow();
-        state.activities.allows(Activity::Flush)
-            && state.fence.is_none()
-            && !state.is_stalled
-            && state.first_pending().is_some()
+        state.allows_flush() && state.first_pending().is_some()
     }
 
     /// Flushes until all appended batches are durable. Returns immediately if another flush is running. Do
@@ -189,6 +186,10 @@ impl Log {
 }
 
 impl State {
+    pub(super) fn allows_flush(&self) -> bool {
+        self.activities.allows(Activity::Flush) && self.fence.is_none() && !self.is_stalled
+    }
+
     /// The base offset of the first segment with batches that are not durable.
     pub(super) fn first_pending(&self) -> Option<i64> {
         self.open_segments().find(|segment| segment.pending_bytes() > 0).map(|segment| segment.base_offset)

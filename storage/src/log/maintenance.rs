@@ -372,10 +372,13 @@ impl State {
 
     /// The first kind of job that any open segment needs, for the oldest of those.
     fn next_segment_job(&self) -> Option<MaintenanceJob> {
-        let is_ordinary = |open: &OpenSegment| open.gap.is_none() && open.snapshot.is_none();
+        let is_ordinary = |open: &OpenSegment| {
+            open.gap.is_none()
+                && open.snapshot.is_none()
+                && open.indexes.aborted.entries().len() <= open.aborted_saved
+        };
         if let [active] = &self.segments[self.first_open..]
             && active.open.as_deref().is_some_and(is_ordinary)
-            && active.aborted_unsaved() == 0
         {
             return None;
         }

@@ -3,12 +3,10 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::demand::Demand;
 use super::readers::{Bookmark, Readers};
 use super::span::{Span, batch_at};
-use super::{Log, State};
+use super::{Batches, Log, Pieces, Slices, State};
 use crate::Error;
 use crate::batch_info::BatchInfo;
 use crate::buffer::Piece;
@@ -18,19 +16,6 @@ use crate::disk::LocalFuture;
 use crate::format::Corruption;
 use crate::read_gate::{Claim, Reader};
 use crate::segment::reader::Step;
-
-/// Consecutive batches, exactly as stored in the log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Slices {
-    pub parts: Vec<Bytes>,
-    /// Total size of `parts`.
-    pub bytes: usize,
-    /// Base offset of the first batch, which may be below the requested offset. Equals the requested offset
-    /// if there is no batch.
-    pub first_offset: i64,
-    /// The offset after the last batch.
-    pub next_offset: i64,
-}
 
 /// The result of a read, or a future for it if the disk has to be read.
 pub enum ReadOutcome {
@@ -75,8 +60,8 @@ impl ReadRequest {
         self.demand.map_or((self.bytes_max, self.before), |it| (it.bytes_max, it.end_offset.min(self.before)))
     }
 
-    fn no_batches(&self) -> Slices {
-        Slices { first_offset: self.from, next_offset: self.from, ..Slices::default() }
+    fn no_batches(&self) -> Batches {
+        Batches { parts: Pieces::new(), bytes: 0, first_offset: self.from, next_offset: self.from }
     }
 }
 
@@ -123,7 +108,7 @@ impl Log {
     #[doc(hidden)]
     pub fn read_appended(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
         match self.read_recent_for_follower(request) {
-            Some(slices) => ReadOutcome::Now(Ok(slices)),
+            Some(slices) => ReadOutcome::Now(Ok(slices.into())),
             // A disk read may continue into the tail later, when pending batches may already have been rolled
             // back. So it gets only acknowledged ones.
             None => self.read_range(request),
@@ -133,13 +118,13 @@ impl Log {
     /// As [`Self::read_range`], if the records are where their append left them in memory.
     #[doc(hidden)]
     #[inline]
-    pub fn read_recent(&self, request: ReadRequest) -> Option<Slices> {
+    pub fn read_recent(&self, request: ReadRequest) -> Option<Batches> {
         self.read_tails(&self.acknowledged_part(request))
     }
 
     /// As [`Self::read_appended`], if the records are where their append left them in memory.
     #[doc(hidden)]
-    pub fn read_recent_for_follower(&self, request: ReadRequest) -> Option<Slices> {
+    pub fn read_recent_for_follower(&self, request: ReadRequest) -> Option<Batches> {
         let mut request = self.acknowledged_part(request);
         if self.state.borrow().fence.is_none() {
             request.before = self.end_offset();
@@ -167,7 +152,7 @@ impl Log {
         ReadRequest { before: request.before.min(self.acknowledged_offset()), ..request }
     }
 
-    fn read_tails(&self, request: &ReadRequest) -> Option<Slices> {
+    fn read_tails(&self, request: &ReadRequest) -> Option<Batches> {
         let mut slices = request.no_batches();
         let is_in_range = (self.local_start_offset()..=self.end_offset()).contains(&request.from);
         (is_in_range && (request.from >= request.before || self.gather_recent(request, &mut slices)))
@@ -184,10 +169,10 @@ impl Log {
             return ReadOutcome::Now(Err(Error::OutOfRange { offset: from, start, end }));
         }
         if from >= before || (bytes_max == 0 && !at_least_one) {
-            return ReadOutcome::Now(Ok(request.no_batches()));
+            return ReadOutcome::Now(Ok(request.no_batches().into()));
         }
         if let Some(slices) = self.read_memory(&request) {
-            return ReadOutcome::Now(Ok(slices));
+            return ReadOutcome::Now(Ok(slices.into()));
         }
         let log = Rc::clone(self);
         ReadOutcome::Later(Box::pin(
@@ -196,7 +181,7 @@ impl Log {
     }
 
     /// `None` if the disk has to be read.
-    fn read_memory(&self, request: &ReadRequest) -> Option<Slices> {
+    fn read_memory(&self, request: &ReadRequest) -> Option<Batches> {
         let mut slices = request.no_batches();
         if self.gather_recent(request, &mut slices) {
             return Some(slices);
@@ -208,7 +193,7 @@ impl Log {
     }
 
     /// As [`Self::gather`], for a lagging reader. Also plans read-ahead from the end of the window.
-    fn gather_window(&self, window: Window, request: &ReadRequest, is_sequential: bool) -> Slices {
+    fn gather_window(&self, window: Window, request: &ReadRequest, is_sequential: bool) -> Batches {
         let mut slices = request.no_batches();
         self.gather(window.chunk.clone(), request, &mut slices);
         let Some(from_window) = slices.parts.first() else { return slices };
@@ -223,12 +208,12 @@ impl Log {
 
     /// Collects the requested batches from a chunk that holds `request.from`, and from the data that follows
     /// it in memory.
-    fn gather(&self, chunk: Chunk, request: &ReadRequest, slices: &mut Slices) {
+    fn gather(&self, chunk: Chunk, request: &ReadRequest, slices: &mut Batches) {
         let mut chunk = chunk;
         loop {
             let count = slices.parts.len();
             let is_complete = copy_batches(&chunk, self.hint(&chunk, slices.next_offset), request, slices);
-            if let Some((part, gate)) = slices.parts.get_mut(count).zip(self.disk.read_gate())
+            if let Some((Piece::Whole(part), gate)) = slices.parts.get_mut(count).zip(self.disk.read_gate())
                 && request.claim.reader != Reader::Internal
             {
                 let charge = chunk.charge.get_or(|| gate.charge(chunk.memory_bytes, request.claim.reader));
@@ -247,7 +232,7 @@ impl Log {
 
     /// Reads from the tail or the tail cache. Returns false if neither holds `request.from`.
     #[inline]
-    fn gather_recent(&self, request: &ReadRequest, slices: &mut Slices) -> bool {
+    fn gather_recent(&self, request: &ReadRequest, slices: &mut Batches) -> bool {
         if !self.state.borrow().gather_unwritten(request.from, request, slices) {
             let Some(chunk) = self.cache.tail(request.from) else { return false };
             self.gather(chunk, request, slices);
@@ -267,7 +252,7 @@ impl Log {
     async fn read_disk(&self, request: ReadRequest) -> Result<Slices, Error> {
         let _loading = self.readers().start_loading(request.from, request.claim).await;
         if let Some(slices) = self.read_memory(&request) {
-            return Ok(slices);
+            return Ok(slices.into());
         }
         // Read-ahead would lose its reservation before a slower reader returns.
         let is_sequential =
@@ -280,7 +265,7 @@ impl Log {
             Loaded::GapUntil(from) => _ = self.gather_recent(&ReadRequest { from, ..request }, &mut slices),
             Loaded::Nothing => {}
         }
-        Ok(slices)
+        Ok(slices.into())
     }
 
     pub(super) fn readers(&self) -> &Readers {
@@ -341,29 +326,24 @@ impl State {
 
     /// Collects batches from the tails, unless the next batch from `from` on is in a file.
     /// Returns false if `from` is in a file.
-    fn gather_unwritten(&self, from: i64, request: &ReadRequest, slices: &mut Slices) -> bool {
+    fn gather_unwritten(&self, from: i64, request: &ReadRequest, slices: &mut Batches) -> bool {
         let Some(first) = self.unwritten_segment_of(from) else { return false };
-        let tails = self.segments[first..].iter().filter_map(|segment| segment.open.as_ref());
-        let mut run: Option<Piece> = None;
-        for batch in tails.flat_map(|open| open.tail.batches_from(from)) {
-            let is_forced = request.at_least_one && slices.bytes == 0;
-            let fits = slices.bytes + batch.data.len() <= request.bytes_max;
-            if batch.mark.end.offset > request.before || !(fits || is_forced) {
-                break;
+        for open in self.segments[first..].iter().filter_map(|segment| segment.open.as_ref()) {
+            for batch in open.tail.batches_from(from) {
+                let bytes = slices.bytes + batch.data.len();
+                let is_forced = request.at_least_one && slices.bytes == 0;
+                if batch.mark.end.offset > request.before || (bytes > request.bytes_max && !is_forced) {
+                    return true;
+                }
+                if slices.bytes == 0 {
+                    slices.first_offset = batch.base_offset;
+                }
+                slices.bytes = bytes;
+                slices.next_offset = batch.mark.end.offset;
+                if !slices.parts.last_mut().is_some_and(|last| last.join(&batch.data)) {
+                    slices.parts.push(batch.data.clone());
+                }
             }
-            if slices.bytes == 0 {
-                slices.first_offset = batch.base_offset;
-            }
-            slices.bytes += batch.data.len();
-            slices.next_offset = batch.mark.end.offset;
-            if !run.as_mut().is_some_and(|run| run.join(&batch.data))
-                && let Some(ended) = run.replace(batch.data.clone())
-            {
-                slices.parts.push(ended.into_bytes());
-            }
-        }
-        if let Some(last) = run {
-            slices.parts.push(last.into_bytes());
         }
         true
     }
@@ -431,7 +411,7 @@ impl BatchValidator<'_> {
 /// Appends the chunk's batches to `slices`, starting with the one that holds `slices.next_offset`. `hint`
 /// should be the position of a batch at or before that one. Returns true if the rest of the chunk was
 /// consumed.
-fn copy_batches(chunk: &Chunk, hint: u32, request: &ReadRequest, slices: &mut Slices) -> bool {
+fn copy_batches(chunk: &Chunk, hint: u32, request: &ReadRequest, slices: &mut Batches) -> bool {
     let from = slices.next_offset;
     // The hint comes from an index, which may be wrong.
     let is_good = |batch: Span| (chunk.first_offset..=from).contains(&batch.base_offset);
@@ -466,7 +446,7 @@ fn copy_batches(chunk: &Chunk, hint: u32, request: &ReadRequest, slices: &mut Sl
         }
         slices.bytes += part.len();
         slices.next_offset = next_offset;
-        slices.parts.push(part);
+        slices.parts.push(Piece::Whole(part));
     }
     end == chunk.end()
 }

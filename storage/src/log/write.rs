@@ -137,10 +137,15 @@ impl Log {
         // An `RWF_DSYNC` write covers only its own range, so earlier unsynced data needs an fsync.
         let sync = if syncs && !has_unsynced { Sync::Durable } else { Sync::Later };
         let writes = write.buffers.iter().map(|(at, data)| file.write_at(*at, data.clone(), sync, class));
-        let errors = join_all(writes).await.into_iter().filter_map(Result::err);
-        // Report a permanent failure in preference to a full disk.
-        if let Some(error) = errors.min_by_key(crate::error::is_shortage) {
-            return Err(error);
+        if is_awaited {
+            let errors = join_all(writes).await.into_iter().filter_map(Result::err);
+            // Report a permanent failure in preference to a full disk.
+            errors.min_by_key(crate::error::is_shortage).map_or(Ok(()), Err)?;
+        } else {
+            // One at a time, so that a log has one place in the queue however many buffers it has.
+            for writing in writes {
+                writing.await?;
+            }
         }
         if syncs && has_unsynced {
             self.sync_file(&**file).await?;

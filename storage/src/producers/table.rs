@@ -74,8 +74,12 @@ impl Table {
         pages.flat_map(|page| Arc::make_mut(&mut page.producers)).map(|(id, it)| (*id, it.as_mut()))
     }
 
+    #[inline]
     fn page_of(&self, id: i64) -> usize {
-        self.pages.get(1..).map_or(0, |later| later.partition_point(|page| page.from_id <= id))
+        match &self.pages[..] {
+            [] | [_] => 0,
+            [_, later @ ..] => later.partition_point(|page| page.from_id <= id),
+        }
     }
 
     fn split(&mut self, at: usize) {

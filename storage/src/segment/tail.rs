@@ -4,8 +4,8 @@
 //! write gathers batches into block-aligned buffers. They leave the tail only after the write succeeds, so a
 //! failed write can be retried.
 //!
-//! A large batch that is expected to have such a buffer to itself is appended directly into one, which saves
-//! the second copy. If the write then includes its neighbors, it is gathered like any other.
+//! Batches that are expected to fill such a buffer are appended directly into one, as a *run*, which saves the
+//! second copy. A run that turns out short is gathered like other batches.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -13,7 +13,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{Mark, MaxTimestamp};
-use crate::buffer::{Buffer, Piece, SharedBuffer};
+use crate::buffer::{Piece, SharedBuffer};
 use crate::cache::{Chunk, SharedCharge};
 use crate::disk::{BLOCK_BYTES, Disk};
 
@@ -29,6 +29,10 @@ const SHARED_BATCHES_MIN: usize = 4;
 const SHARED_BYTES_MAX: usize = 64 << 10;
 /// For smaller batches, padding would be much of an aligned buffer.
 const ALIGNED_BYTES_MIN: usize = 8 << 10;
+/// The run of a busy log. With its first and last block, it is one operation of a background write.
+const RUN_BYTES: usize = (256 << 10) - BLOCK_BYTES;
+/// A run reserves at most this many times what its tail holds.
+const RUN_GROWTH_MAX: usize = 8;
 const RECENT_BATCHES: usize = 32;
 const BLOCK: u32 = BLOCK_BYTES as u32;
 
@@ -51,23 +55,36 @@ pub(crate) struct Tail {
     last_block: Option<Bytes>,
     /// The first batch that starts in `last_block`, or `written` if none does.
     block_first: BatchBoundary,
-    /// The buffers of the batches that can be written without a copy, by the batch's end position.
-    aligned: Vec<(u32, Blocks)>,
-    /// The last write bypassed the commit log, and had one batch per buffer.
-    writes_batches_singly: bool,
+    runs: Vec<Run>,
+    last_write: LastWrite,
 }
 
-/// A block-aligned buffer, padded with zeros.
-#[derive(Clone)]
-struct Blocks {
-    data: Bytes,
-    memory_bytes: usize,
+/// Predicts the next write.
+#[derive(Clone, Copy)]
+enum LastWrite {
+    /// It bypassed the commit log, and had one batch per buffer.
+    SingleBatches,
+    /// It was a write-back of the size of several runs.
+    Long,
+    Other,
 }
 
-impl Blocks {
-    fn new(mut buffer: Buffer) -> Self {
-        buffer.pad_to_block();
-        Self { memory_bytes: buffer.capacity(), data: buffer.freeze() }
+/// Consecutive batches in one buffer, aligned as in the file.
+struct Run {
+    positions: Range<u32>,
+    buffer: SharedBuffer,
+}
+
+impl Run {
+    fn takes(&self, batch: &Range<u32>) -> bool {
+        self.positions.end == batch.start && self.buffer.spare_capacity() >= batch.len()
+    }
+
+    /// Whether it is worth a buffer of its own, in a write of these positions and then in the cache.
+    fn suits(&self, write: &Range<u32>) -> bool {
+        self.positions.end <= write.end
+            && self.positions.len() >= write.len().min(RUN_BYTES / 2)
+            && self.buffer.spare_capacity() < BLOCK_BYTES.max(self.buffer.capacity() / 8)
     }
 }
 
@@ -111,8 +128,8 @@ impl Tail {
             shared: None,
             last_block: written.end.position.is_multiple_of(BLOCK).then(Bytes::new),
             block_first: written.end,
-            aligned: Vec::new(),
-            writes_batches_singly: false,
+            runs: Vec::new(),
+            last_write: LastWrite::Other,
         }
     }
 
@@ -127,11 +144,8 @@ impl Tail {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        let padding_max = self.aligned.len() * 2 * BLOCK_BYTES;
-        self.held_bytes()
-            + padding_max
-            + self.spare_bytes()
-            + self.batches.capacity() * size_of::<TailBatch>()
+        let padding: usize = self.runs.iter().map(|it| it.buffer.capacity() - it.positions.len()).sum();
+        self.held_bytes() + padding + self.spare_bytes() + self.batches.capacity() * size_of::<TailBatch>()
     }
 
     fn held_bytes(&self) -> usize {
@@ -148,37 +162,44 @@ impl Tail {
         latest: MaxTimestamp,
         stamp: impl FnOnce(&mut [u8]),
     ) {
-        let end =
-            BatchBoundary { position: self.end().end.position + position(batch.len()), offset: offsets.end };
-        let data = if self.expects_own_buffer(batch.len())
-            && let Some(head) = self.partial_block()
-        {
-            let mut buffer = disk.record_buffer(head.len() + batch.len());
-            buffer.extend(head);
-            buffer.extend(batch);
-            stamp(&mut buffer.as_mut()[head.len()..]);
-            let blocks = Blocks::new(buffer);
-            let data = blocks.data.slice(head.len()..head.len() + batch.len());
-            self.aligned.push((end.position, blocks));
-            Piece::Whole(data)
-        } else {
-            self.copy(disk, batch, stamp)
+        let positions = self.end.end.position..self.end.end.position + position(batch.len());
+        let data = match self.run_for(disk, &positions) {
+            Some(run) => {
+                run.positions.end = positions.end;
+                run.buffer.push(batch, stamp)
+            }
+            None => self.copy(disk, batch, stamp),
         };
-        self.end = Mark { end, latest };
+        self.end = Mark { end: BatchBoundary { position: positions.end, offset: offsets.end }, latest };
         self.batches.push_back(TailBatch { data, base_offset: offsets.start, mark: self.end });
     }
 
-    /// Whether the next batch will probably be written from a buffer of its own: it follows at most the batch
-    /// that is being written, or two of its size do not fit in one.
-    fn expects_own_buffer(&self, bytes: usize) -> bool {
-        let bytes_min = if self.batches.len() <= 1 { ALIGNED_BYTES_MIN } else { BUFFER_BYTES_MAX / 2 };
-        self.writes_batches_singly && bytes >= bytes_min
+    /// The run that the next batch continues or starts, if any.
+    fn run_for(&mut self, disk: &dyn Disk, batch: &Range<u32>) -> Option<&mut Run> {
+        if !self.runs.last().is_some_and(|it| it.takes(batch)) {
+            let head_bytes = (batch.start % BLOCK) as usize;
+            let buffer = disk.record_buffer(head_bytes + self.expected_run_bytes(batch.len())?);
+            self.runs.push(Run {
+                positions: batch.start..batch.start,
+                buffer: SharedBuffer::new(buffer, head_bytes),
+            });
+        }
+        self.runs.last_mut()
     }
 
-    /// The bytes from the last block boundary to the end of the tail, if they are contiguous in memory.
-    fn partial_block(&self) -> Option<&[u8]> {
-        let last = self.batches.back().map(|batch| &*batch.data).or(self.last_block.as_deref())?;
-        Some(&last[last.len().checked_sub((self.end().end.position % BLOCK) as usize)?..])
+    /// The size of the run that a batch of `bytes` should start.
+    fn expected_run_bytes(&self, bytes: usize) -> Option<usize> {
+        match self.last_write {
+            // It follows at most the batch that is being written, or two of its size do not fit in one buffer.
+            LastWrite::SingleBatches if self.batches.len() <= 1 => {
+                (bytes >= ALIGNED_BYTES_MIN).then_some(bytes)
+            }
+            _ if bytes >= BUFFER_BYTES_MAX / 2 => Some(bytes),
+            LastWrite::Long if RUN_GROWTH_MAX * (self.held_bytes() + bytes) >= RUN_BYTES => {
+                Some((RUN_BYTES / bytes).max(1) * bytes)
+            }
+            _ => None,
+        }
     }
 
     fn copy(&mut self, disk: &dyn Disk, batch: &[u8], stamp: impl FnOnce(&mut [u8])) -> Piece {
@@ -187,7 +208,7 @@ impl Tail {
             let bytes = batches * batch.len();
             let packs_well =
                 bytes >= POOLED_BYTES_MIN || (bytes >= BLOCK_BYTES && batches >= SHARED_BATCHES_MIN);
-            self.shared = packs_well.then(|| SharedBuffer::new(disk.record_buffer(bytes)));
+            self.shared = packs_well.then(|| SharedBuffer::new(disk.record_buffer(bytes), 0));
         }
         if let Some(shared) = &mut self.shared {
             return shared.push(batch, stamp);
@@ -208,8 +229,14 @@ impl Tail {
         // every step.
         let is_before = |batch: &TailBatch| batch.mark.end.offset <= offset;
         let last = self.batches.len();
-        let recent = (last.saturating_sub(RECENT_BATCHES)..last).rfind(|at| is_before(&self.batches[*at]));
-        let first = recent.map_or_else(|| self.batches.partition_point(is_before), |at| at + 1);
+        let first = match self.batches.back() {
+            Some(batch) if (batch.base_offset..batch.mark.end.offset).contains(&offset) => last - 1,
+            _ => {
+                let recent =
+                    (last.saturating_sub(RECENT_BATCHES)..last).rfind(|at| is_before(&self.batches[*at]));
+                recent.map_or_else(|| self.batches.partition_point(is_before), |at| at + 1)
+            }
+        };
         self.batches.range(first..)
     }
 
@@ -226,18 +253,27 @@ impl Tail {
 
     /// Prepares a write of the batches that end at or before `limit`, up to [`WRITE_BYTES_MAX`]. `None` if
     /// there are none.
-    pub(crate) fn next_write(&self, disk: &dyn Disk, limit: u32) -> Option<SegmentWrite> {
+    pub(crate) fn next_write(&mut self, disk: &dyn Disk, limit: u32) -> Option<SegmentWrite> {
         let start = block_of(self.written.end.position);
-        let allowed = self.batches.partition_point(|batch| batch.mark.end.position <= limit);
+        let allowed = self.count_up_to(limit);
         let count = self.count_within(0, start, WRITE_BYTES_MAX).min(allowed);
         let mark = self.batches[count.checked_sub(1)?].mark;
         let mut write = SegmentWrite { buffers: Vec::new(), chunks: Vec::new(), mark };
         let mut head = self.last_block.clone().expect("the last block was read");
+        let mut runs = self.take_runs(self.written.end.position..mark.end.position).peekable();
         let mut from = 0;
         while from < count {
-            let start = block_of(self.batches[from].position());
-            let to = self.count_within(from, start, BUFFER_BYTES_MAX).min(count);
-            let (blocks, chunk) = self.gather(disk, &head, from..to);
+            let first = self.batches[from].position();
+            let start = block_of(first);
+            let run = runs.next_if(|it| it.positions.start == first);
+            let to = match &run {
+                Some(run) => self.count_up_to(run.positions.end),
+                None => {
+                    let before_run = runs.peek().map_or(count, |it| self.count_up_to(it.positions.start));
+                    self.count_within(from, start, BUFFER_BYTES_MAX).min(before_run)
+                }
+            };
+            let (blocks, chunk) = self.gather(disk, &head, from..to, run);
             let full_block_bytes = chunk.data.len() - chunk.data.len() % BLOCK_BYTES;
             head = chunk.data.slice(full_block_bytes..);
             // A block that continues in the next buffer is written only from that buffer.
@@ -251,6 +287,17 @@ impl Tail {
         Some(write)
     }
 
+    /// Ends the runs that a write reaches, and returns those that suit it.
+    fn take_runs(&mut self, write: Range<u32>) -> impl Iterator<Item = Run> + use<> {
+        let later = self.runs.split_off(self.runs.partition_point(|it| it.positions.start < write.end));
+        std::mem::replace(&mut self.runs, later).into_iter().filter(move |it| it.suits(&write))
+    }
+
+    /// The number of batches that end at or before `position`.
+    fn count_up_to(&self, position: u32) -> usize {
+        self.batches.partition_point(|batch| batch.mark.end.position <= position)
+    }
+
     /// The number of batches that end within `bytes` of `start`, and at least enough to include the one at
     /// index `first`.
     fn count_within(&self, first: usize, start: u32, bytes: usize) -> usize {
@@ -259,7 +306,13 @@ impl Tail {
     }
 
     /// Returns `head` and then the batches in one buffer: padded to the block size, and as a cache chunk.
-    fn gather(&self, disk: &dyn Disk, head: &[u8], batches: Range<usize>) -> (Bytes, Chunk) {
+    fn gather(
+        &self,
+        disk: &dyn Disk,
+        head: &[u8],
+        batches: Range<usize>,
+        run: Option<Run>,
+    ) -> (Bytes, Chunk) {
         let (first, end) = (self.start_of(batches.start), self.batches[batches.end - 1].mark.end);
         let start = block_of(first.position);
         assert_eq!(
@@ -269,14 +322,14 @@ impl Tail {
         );
         let first = if batches.start == 0 { self.block_first } else { first };
         let bytes = (end.position - start) as usize;
-        let aligned = self.aligned.iter().find(|(at, _)| *at == end.position);
-        let Blocks { data: blocks, memory_bytes } = match aligned {
-            Some((_, blocks)) if batches.len() == 1 => blocks.clone(),
-            _ => {
+        let (memory_bytes, blocks) = match run {
+            Some(run) => (run.buffer.capacity(), run.buffer.into_blocks(head)),
+            None => {
                 let mut buffer = disk.record_buffer(bytes);
                 buffer.extend(head);
                 self.batches.range(batches).for_each(|batch| buffer.extend(&batch.data));
-                Blocks::new(buffer)
+                buffer.pad_to_block();
+                (buffer.capacity(), buffer.freeze())
             }
         };
         let chunk = Chunk {
@@ -300,7 +353,7 @@ impl Tail {
     /// Removes a completed write's batches from the tail. A direct write is one that bypassed the commit log.
     pub(crate) fn complete(&mut self, write: &SegmentWrite, is_direct: bool) {
         let end = write.mark.end.position;
-        let count = self.batches.partition_point(|batch| batch.mark.end.position <= end);
+        let count = self.count_up_to(end);
         assert_eq!(self.start_of(count), write.mark.end, "the tail must still hold the written batches");
         if block_of(end) > self.block_first.position {
             let in_block = self.batches.partition_point(|batch| batch.position() < block_of(end));
@@ -309,22 +362,24 @@ impl Tail {
         let last = &write.chunks.last().expect("a write has a chunk").data;
         self.last_block = Some(Bytes::copy_from_slice(&last[last.len() - last.len() % BLOCK_BYTES..]));
         self.written = write.mark;
-        self.writes_batches_singly = is_direct && count == write.chunks.len();
+        self.last_write = match is_direct {
+            true if count == write.chunks.len() => LastWrite::SingleBatches,
+            false if write.bytes() >= 2 * RUN_BYTES => LastWrite::Long,
+            _ => LastWrite::Other,
+        };
         self.batches.drain(..count);
         self.release_spare_memory();
     }
 
     /// Drops the batches beyond `position`.
     pub(crate) fn truncate(&mut self, position: u32) {
-        self.batches.truncate(self.batches.partition_point(|batch| batch.mark.end.position <= position));
+        self.batches.truncate(self.count_up_to(position));
+        self.runs.retain(|it| it.positions.end <= position);
         self.end = self.batches.back().map_or(self.written, |last| last.mark);
         self.release_spare_memory();
     }
 
     fn release_spare_memory(&mut self) {
-        let (start, end) = (self.written.end.position, self.end().end.position);
-        self.aligned.retain(|(at, _)| start < *at && *at <= end);
-        self.aligned.shrink_to(2 * self.aligned.len());
         self.shared = None;
         self.batches.shrink_to(2 * self.batches.len());
     }
@@ -339,167 +394,4 @@ fn position(bytes: usize) -> u32 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::memory::MemoryDisk;
-
-    fn tail_at(position: u32, offset: i64) -> Tail {
-        Tail::new(0, Mark { end: BatchBoundary { position, offset }, latest: MaxTimestamp::NONE })
-    }
-
-    fn push(tail: &mut Tail, bytes: usize, fill: u8) {
-        let offset = tail.end().end.offset;
-        let (disk, batch) = (MemoryDisk::new(1), vec![0; bytes]);
-        tail.push(&disk, &batch, offset..offset + 1, MaxTimestamp::NONE, |copy| copy.fill(fill));
-    }
-
-    /// Applies the next write to `file`, and checks that it writes no block twice.
-    fn write(tail: &mut Tail, file: &mut Vec<u8>) -> Option<SegmentWrite> {
-        let write = tail.next_write(&MemoryDisk::new(1), u32::MAX)?;
-        let mut written_to = 0;
-        for (position, data) in &write.buffers {
-            let from = usize::try_from(*position).unwrap();
-            assert!(from >= written_to && (from | data.len()).is_multiple_of(BLOCK_BYTES));
-            written_to = from + data.len();
-            file.resize(file.len().max(written_to), 0);
-            file[from..written_to].copy_from_slice(data);
-        }
-        for chunk in &write.chunks {
-            assert_eq!(chunk.data, file[chunk.start as usize..chunk.end() as usize]);
-        }
-        tail.complete(&write, true);
-        Some(write)
-    }
-
-    #[test]
-    fn file_matches_the_appends_for_any_batch_size() {
-        for sizes in [&[100; 200][..], &[5000, 1, 4095, 70_000, 3], &[4096, 4096, 8192], &[90, 2_000_000, 10]]
-        {
-            for every in [1, 2, 7, 1000] {
-                let (mut tail, mut file, mut expected) = (tail_at(0, 0), Vec::new(), Vec::new());
-                for (at, size) in sizes.iter().enumerate() {
-                    push(&mut tail, *size, at as u8 + 1);
-                    expected.extend(vec![at as u8 + 1; *size]);
-                    if (at + 1) % every == 0 {
-                        write(&mut tail, &mut file).unwrap();
-                    }
-                }
-                while write(&mut tail, &mut file).is_some() {}
-                expected.resize(expected.len().next_multiple_of(BLOCK_BYTES), 0);
-                assert_eq!(file, expected);
-            }
-        }
-    }
-
-    #[test]
-    fn a_write_is_limited_and_the_next_continues_in_its_last_block() {
-        let (mut tail, mut file) = (tail_at(0, 0), Vec::new());
-        (0..60).for_each(|at| push(&mut tail, 100_001, at));
-        assert_eq!(tail.next_write(&MemoryDisk::new(1), 250_000).unwrap().mark.end.offset, 2);
-        assert_eq!(write(&mut tail, &mut file).unwrap().mark.end.offset, 41);
-        assert_eq!(
-            write(&mut tail, &mut file).unwrap().mark.end,
-            BatchBoundary { position: 6_000_060, offset: 60 }
-        );
-        assert!(file.chunks_exact(100_001).zip(0..).all(|(batch, at)| batch.iter().all(|it| *it == at)));
-    }
-
-    #[test]
-    fn block_that_was_on_disk_is_written_back_with_its_old_bytes() {
-        let mut tail = tail_at(5000, 7);
-        push(&mut tail, 100, 2);
-        push(&mut tail, 9000, 3);
-        assert_eq!(tail.missing(), Some(4096..5000));
-        tail.fill(&[1; 904]);
-        assert_eq!(tail.missing(), None);
-        let mut file = vec![1; 5000];
-        assert_eq!(write(&mut tail, &mut file).unwrap().chunks[0].first_position, 5000);
-        assert_eq!((file[4999], file[5000], file[5100], file[14_099]), (1, 2, 3, 3));
-    }
-
-    /// A tail that has written one batch directly, and its file.
-    fn after_a_direct_write() -> (Tail, Vec<u8>) {
-        let (mut tail, mut file) = (tail_at(0, 0), Vec::new());
-        push(&mut tail, 100, 1);
-        write(&mut tail, &mut file).unwrap();
-        (tail, file)
-    }
-
-    #[test]
-    fn a_large_batch_is_written_and_cached_from_where_it_was_appended() {
-        let (mut tail, mut file) = after_a_direct_write();
-        let mut expected = vec![1; 100];
-        // The sizes of a write's batches, and how many of them it does not copy.
-        let writes: [(&[usize], _); 6] = [
-            (&[16_000], 1),
-            (&[600_000; 3], 3),
-            (&[9000; 2], 0),
-            (&[9000], 0),
-            (&[9000], 1),
-            (&[100, 9000], 0),
-        ];
-        for (sizes, in_place) in writes {
-            for bytes in sizes {
-                let fill = tail.end().end.offset as u8 + 1;
-                push(&mut tail, *bytes, fill);
-                expected.extend(vec![fill; *bytes]);
-            }
-            let appended: Vec<_> = tail.batches.iter().map(|batch| batch.data.clone()).collect();
-            let write = write(&mut tail, &mut file).unwrap();
-            let is_shared =
-                |data: &Bytes| appended.iter().any(|it| data.as_ptr_range().contains(&it.as_ptr()));
-            assert_eq!(
-                write.buffers.iter().filter(|(_, data)| is_shared(data)).count(),
-                in_place,
-                "{sizes:?}"
-            );
-            assert_eq!(write.chunks.iter().filter(|chunk| is_shared(&chunk.data)).count(), in_place);
-            let (content, padding) = file.split_at(expected.len());
-            assert!(content == expected && padding.iter().all(|byte| *byte == 0));
-            assert_eq!(tail.memory_bytes(), 0);
-        }
-    }
-
-    #[test]
-    fn a_truncated_batch_is_not_written_in_place_of_its_successor() {
-        let (mut tail, mut file) = after_a_direct_write();
-        push(&mut tail, 9000, 2);
-        tail.truncate(100);
-        push(&mut tail, 9000, 3);
-        write(&mut tail, &mut file).unwrap();
-        assert_eq!(file[100..9100], [3; 9000]);
-    }
-
-    #[test]
-    fn batches_that_wait_for_a_background_write_are_not_padded() {
-        let (mut tail, _) = after_a_direct_write();
-        push(&mut tail, 9000, 2);
-        tail.complete(&tail.next_write(&MemoryDisk::new(1), u32::MAX).unwrap(), false);
-        push(&mut tail, 9000, 3);
-        assert!(tail.memory_bytes() < 9500);
-    }
-
-    #[test]
-    fn chunk_records_its_first_batch() {
-        let (mut tail, mut file) = (tail_at(0, 0), Vec::new());
-        [3000, 3000, 50].into_iter().for_each(|bytes| push(&mut tail, bytes, 1));
-        write(&mut tail, &mut file).unwrap();
-        push(&mut tail, 50, 2);
-        let chunk = write(&mut tail, &mut file).unwrap().chunks.remove(0);
-        // The second batch ends in this block; the third is the first that starts in it.
-        assert_eq!((chunk.start, chunk.first_position, chunk.first_offset), (4096, 6000, 2));
-        assert_eq!((chunk.end(), chunk.next_offset), (6100, 4));
-    }
-
-    #[test]
-    fn tail_memory_is_proportional_to_its_content() {
-        let mut tail = tail_at(0, 0);
-        assert_eq!(tail.memory_bytes(), 0);
-        push(&mut tail, 100, 1);
-        assert!(tail.memory_bytes() < 512);
-        (0..1000).for_each(|_| push(&mut tail, 1000, 1));
-        assert!((1_000_100..1_200_000).contains(&tail.memory_bytes()));
-        write(&mut tail, &mut Vec::new()).unwrap();
-        assert_eq!(tail.memory_bytes(), 0);
-    }
-}
+mod tests;

@@ -297,7 +297,7 @@ impl std::fmt::Debug for Brokers {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topics {
     /// A clone shares the topics until they change, so a snapshot needs little memory.
-    by_name: BTreeMap<Arc<str>, Arc<Topic>>,
+    by_name: BTreeMap<Arc<[u8]>, Arc<Topic>>,
     names: BTreeMap<Uuid, Arc<str>>,
     partition_count: usize,
     replicas_by_directory: BTreeMap<Uuid, usize>,
@@ -306,6 +306,12 @@ pub struct Topics {
 
 impl Topics {
     pub fn by_name(&self, name: &str) -> Option<&Topic> {
+        self.by_raw_name(name.as_bytes())
+    }
+
+    /// For a name from a request, which need not be checked for UTF-8.
+    #[doc(hidden)]
+    pub fn by_raw_name(&self, name: &[u8]) -> Option<&Topic> {
         self.by_name.get(name).map(Arc::as_ref)
     }
 
@@ -321,7 +327,7 @@ impl Topics {
     /// Iterates in order of name, starting at `name`. Used for paginated responses.
     pub fn from(&self, name: &str) -> impl Iterator<Item = &Topic> {
         use std::ops::Bound::{Included, Unbounded};
-        self.by_name.range::<str, _>((Included(name), Unbounded)).map(|(_, topic)| &**topic)
+        self.by_name.range::<[u8], _>((Included(name.as_bytes()), Unbounded)).map(|(_, topic)| &**topic)
     }
 
     pub fn len(&self) -> usize {
@@ -349,17 +355,17 @@ impl Topics {
 
     /// Returns false if the name or id is already in use.
     pub(super) fn add(&mut self, name: &str, id: Uuid) -> bool {
-        if self.by_name.contains_key(name) || self.names.contains_key(&id) {
+        if self.by_name.contains_key(name.as_bytes()) || self.names.contains_key(&id) {
             return false;
         }
         let name: Arc<str> = name.into();
         self.names.insert(id, name.clone());
-        self.by_name.insert(name.clone(), Arc::new(Topic { name, id, partitions: Vec::new() }));
+        self.by_name.insert(name.clone().into(), Arc::new(Topic { name, id, partitions: Vec::new() }));
         true
     }
 
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Arc<Topic>> {
-        let topic = self.by_name.remove(&self.names.remove(&id)?)?;
+        let topic = self.by_name.remove(self.names.remove(&id)?.as_bytes())?;
         self.partition_count -= topic.partitions.len();
         for partition in &topic.partitions {
             recount(&mut self.replicas_by_directory, &partition.directories, &[]);
@@ -422,11 +428,11 @@ impl Topics {
             self.by_name.values_mut().for_each(clear);
             return true;
         }
-        self.by_name.get_mut(name).map(clear).is_some()
+        self.by_name.get_mut(name.as_bytes()).map(clear).is_some()
     }
 
     fn by_id_mut(&mut self, id: Uuid) -> Option<&mut Topic> {
-        self.by_name.get_mut(self.names.get(&id)?).map(Arc::make_mut)
+        self.by_name.get_mut(self.names.get(&id)?.as_bytes()).map(Arc::make_mut)
     }
 }
 

@@ -15,7 +15,7 @@ use protocol::error_code::ErrorCode;
 use protocol::frame::LENGTH_BYTES;
 use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 
-use crate::connections::{Caller, Identity};
+use crate::connections::{Caller, CallerState, Identity};
 use crate::metadata::client::forward::{ForwardedClient, is_forwarded};
 use crate::request::{CloseReason, Header, Reply, Request, parse};
 use crate::shard::Shard;
@@ -52,16 +52,16 @@ fn unwrap(broker: &Caller, envelope: EnvelopeRequest) -> Result<(Caller, Request
     if !is_forwardable(request.header.key) {
         return Err(ErrorCode::INVALID_REQUEST);
     }
-    let mut client = Caller {
+    let mut client = CallerState {
         peer: SocketAddr::new(address, 0),
         identity: Rc::new(identity.into()),
         quota_state: Rc::default(),
-        ..broker.clone()
+        ..CallerState::clone(broker)
     };
     if let Some(connection) = &mut client.controller {
         connection.is_forwarded = true;
     }
-    Ok((client, request))
+    Ok((client.into(), request))
 }
 
 /// Whether an envelope may carry this API. A broker forwards config changes after its own validation.
@@ -79,7 +79,7 @@ fn wrap(inner: &Header, reply: Reply) -> EnvelopeResponse {
     match reply {
         _ if inner.metrics.has_error(inner.key, lost_leadership) => error_response(ErrorCode::NOT_CONTROLLER),
         Reply::Now(response) => {
-            let frame = Bytes::from(response.parts.concat());
+            let frame = Bytes::from(response.into_parts().concat());
             EnvelopeResponse { response_data: Some(frame.slice(LENGTH_BYTES..)), error_code: 0 }
         }
         // Kafka: the broker then closes the client's connection.

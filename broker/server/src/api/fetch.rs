@@ -5,6 +5,7 @@
 //! v16: node endpoints (KIP-951). v18: the follower's high watermark. A consumer that sends its rack may be
 //! redirected to a replica in that rack (KIP-392). Followers may pipeline (`fetch/pipeline.rs`).
 
+use std::borrow::Cow;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
@@ -20,7 +21,7 @@ use reactor::{host, recent_ns};
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
 use crate::fetch::allowance::Grant;
-use crate::fetch::fetcher::{ActiveFetch, FetchLimits, Fetcher, RoutingContext};
+use crate::fetch::fetcher::{FetchLimits, Fetcher, RoutingContext};
 use crate::fetch::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route, TopicRef};
 use crate::fetch::sessions::{FINAL_EPOCH, INITIAL_EPOCH, NewSession};
 use crate::fetch::{Admission, FetcherLease};
@@ -213,10 +214,10 @@ impl Fetch<'_> {
         let size = |bytes: i32| usize::try_from(bytes.min(shard.context.config.fetch_max_bytes)).unwrap_or(0);
         let grant = allowance.grant(&shard.context.memory, self.is_from_broker, size(request.min_bytes));
         let is_valid = if self.is_pipelined && kind == FetchKind::Incremental {
-            self.read_pipelined(fetcher, grant).await
+            Box::pin(self.read_pipelined(fetcher, grant)).await
         } else {
             let wait_ns = u64::try_from(request.max_wait_ms).unwrap_or(0) * 1_000_000;
-            self.read(fetcher, grant, host().now_ns() + wait_ns).await
+            self.read(fetcher, grant, recent_ns() + wait_ns).await
         };
         let partitions = &mut fetcher.partitions;
         if partitions.bytes() > 0 {
@@ -235,22 +236,20 @@ impl Fetch<'_> {
     /// is rejected.
     async fn read(&self, fetcher: &mut Fetcher, grant: Grant, deadline_ns: u64) -> bool {
         let metadata_version = self.shard.fetch.metadata_version();
-        let (mut fetch, is_valid) = self.start(fetcher, grant, deadline_ns);
-        self.caller.quota_state.add_cpu_time(fetch.complete(&self.caller.timer).await);
-        drop(fetch);
+        let (limits, is_valid) = self.plan(fetcher, grant, deadline_ns);
+        let Self { shard, caller, .. } = self;
+        let spent_ns =
+            fetcher.prepare(&shard.fetch, limits, &caller.fetch_state).complete(&caller.timer).await;
+        caller.quota_state.add_cpu_time(spent_ns);
         if self.shard.fetch.metadata_version() != metadata_version {
             fetcher.partitions.withhold_revoked(may_read(self.permissions(), self.is_follower()));
         }
         is_valid
     }
 
-    fn start<'a>(
-        &'a self,
-        fetcher: &'a mut Fetcher,
-        grant: Grant,
-        deadline_ns: u64,
-    ) -> (ActiveFetch<'a>, bool) {
-        let Self { shard, caller, request, .. } = self;
+    /// Routes the partitions. Also returns whether the request is valid.
+    fn plan(&self, fetcher: &mut Fetcher, grant: Grant, deadline_ns: u64) -> (FetchLimits, bool) {
+        let request = self.request;
         let bytes_max =
             request.max_bytes.min(self.bytes_max()).min(grant.bytes_max.try_into().unwrap_or(i32::MAX));
         let isolation_is_known = matches!(request.isolation_level, 0 | 1);
@@ -262,7 +261,7 @@ impl Fetch<'_> {
             reader: grant.reader,
             deadline_ns: if is_rejected { 0 } else { deadline_ns },
         };
-        (fetcher.start(&shard.fetch, limits, &caller.fetch_state), !is_rejected)
+        (limits, !is_rejected)
     }
 
     /// Authorizes and looks up the partitions that need it. Returns whether any of those is readable.
@@ -274,12 +273,13 @@ impl Fetch<'_> {
         let rack = Some(request.rack_id)
             .filter(|rack| !rack.is_empty() && shard.context.config.replication.is_rack_aware);
         let rack = rack.map(String::from_utf8_lossy);
+        let identity = caller.identity.borrow();
         let routing = RoutingContext {
             mode: FetchMode { read_committed: request.isolation_level == 1, follower, rejects_first },
             needs_leader,
-            rack: rack.as_deref().map(str::to_owned),
-            principal: caller.principal(),
-            user_groups: caller.user_groups(),
+            rack: rack.as_deref().map(Cow::Borrowed),
+            principal: Cow::Borrowed(&identity.principal),
+            user_groups: Cow::Borrowed(&identity.groups),
             address: caller.peer.ip(),
             core: shard.context.core,
             metadata_version: match needs_leader || rack.is_some() {
@@ -287,8 +287,10 @@ impl Fetch<'_> {
                 false => shard.fetch.metadata_version(),
             },
         };
-        let mut may_read = may_read(self.permissions(), self.is_follower());
+        let mut authorization = None;
         let resolve = |key: &PartitionKey| {
+            let may_read =
+                authorization.get_or_insert_with(|| may_read(self.permissions(), self.is_follower()));
             // Order: authorize first, so that an unauthorized caller cannot learn whether a partition exists.
             if !may_read(&key.topic) {
                 return Err(Rejection::Hidden(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
@@ -309,8 +311,8 @@ impl Fetch<'_> {
         };
         // If allowed operations are audited, every fetch must be authorized again so that it is logged.
         let is_audited =
-            !self.permissions().is_unrestricted() && shard.context.config.audit_log.logs(true, true);
-        fetcher.route(routing, resolves_all || is_audited, resolve)
+            shard.context.config.audit_log.logs(true, true) && !self.permissions().is_unrestricted();
+        fetcher.route(&routing, resolves_all || is_audited, resolve)
     }
 
     /// The size limit of a response. Kafka: it is capped at the most that the client's quota could ever

@@ -10,6 +10,8 @@ use std::task::{Poll, ready};
 
 use bytes::Bytes;
 use cluster::access::{Operation, Resource};
+use cluster::controller::is_internal_topic;
+use cluster::metadata::{Image, Topic};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::leader_hint::NodeEndpoint;
@@ -67,13 +69,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     };
     let mut appends = builder.start(&params);
     let shard = shard.clone();
-    let listener = caller.listener.clone();
-    let timer = caller.timer.clone();
-    let meter = caller.meter.clone();
+    let caller = caller.clone();
     Reply::Later(Box::pin(poll_fn(move |context| {
-        let outline = ready!(appends.poll(&timer, context));
-        meter.trace.set(outline.take_trace());
-        Poll::Ready(build_reply(&shard, &listener, &header, acks, outline))
+        let outline = ready!(appends.poll(&caller.timer, context));
+        caller.meter.trace.set(outline.take_trace());
+        Poll::Ready(build_reply(&shard, &caller.listener, &header, acks, outline))
     })))
 }
 
@@ -96,10 +96,8 @@ fn route<'a>(
             Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
         } else if !matches!(request.acks, -1..=1) {
             Err(ErrorCode::INVALID_REQUIRED_ACKS)
-        } else if shard.context.is_internal(topic.key) && client_id != ADMIN_CLIENT {
-            Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
         } else {
-            find_topic(&image, topic.key)
+            find_writable_topic(&image, topic.key, client_id)
         };
         for partition in topic.partitions {
             let index = partition.index;
@@ -115,6 +113,21 @@ fn route<'a>(
         builder.end_topic(topic.key);
     }
     builder
+}
+
+/// Kafka: the name of an internal topic is refused even before that exists.
+fn find_writable_topic<'a>(
+    image: &'a Image,
+    key: TopicKey<'_>,
+    client_id: &[u8],
+) -> Result<&'a Topic, ErrorCode> {
+    let found = find_topic(image, key);
+    let is_internal = match (found, key) {
+        (Ok(topic), _) => is_internal_topic(&topic.name),
+        (Err(_), TopicKey::Name(name)) => std::str::from_utf8(name).is_ok_and(is_internal_topic),
+        (Err(_), TopicKey::Id(_)) => false,
+    };
+    if is_internal && client_id != ADMIN_CLIENT { Err(ErrorCode::INVALID_TOPIC_EXCEPTION) } else { found }
 }
 
 /// Kafka: transactional records need a transactional id that the caller is authorized to write.

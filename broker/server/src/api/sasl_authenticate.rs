@@ -54,7 +54,7 @@ pub(super) fn handle_raw_token(shard: &Rc<Shard>, caller: &Caller, message: Byte
                 let length = i32::try_from(response.message.len())
                     .expect("a SASL response is at most a few hundred bytes");
                 let parts = vec![Bytes::copy_from_slice(&length.to_be_bytes()), response.message.into()];
-                Reply::Now(Response { parts })
+                Reply::Now(Response::from_parts(parts))
             }
             Err(_) => delay_final_reply(delay, Reply::Close(CloseReason::AuthenticationFailed)).await,
         }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use cluster::controller::is_internal_topic;
 use cluster::metadata::{Image, NO_LEADER, Partition as PartitionState, Topic};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -18,10 +17,7 @@ use crate::placement::PartitionId;
 /// Looks up a topic as Produce and Fetch identify it.
 pub(crate) fn find_topic<'a>(image: &'a Image, key: TopicKey<'_>) -> Result<&'a Topic, ErrorCode> {
     match key {
-        TopicKey::Name(name) => {
-            let topic = std::str::from_utf8(name).ok().and_then(|name| image.topics.by_name(name));
-            topic.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-        }
+        TopicKey::Name(name) => image.topics.by_raw_name(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         TopicKey::Id(id) => image.topics.by_id(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID),
     }
 }
@@ -62,19 +58,6 @@ impl CoreContext {
         let topic = find_topic(&image, topic)?;
         topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         Ok(PartitionId { topic: topic.id, index })
-    }
-
-    /// Whether a topic is internal, so that only brokers write to it.
-    pub(crate) fn is_internal(&self, topic: TopicKey<'_>) -> bool {
-        match topic {
-            TopicKey::Name(name) => {
-                name.starts_with(b"__") && std::str::from_utf8(name).is_ok_and(is_internal_topic)
-            }
-            TopicKey::Id(id) => {
-                let image = self.image.borrow();
-                image.topics.by_id(id).is_some_and(|topic| is_internal_topic(&topic.name))
-            }
-        }
     }
 
     /// Returns a partition's current leader, for a client that sent its request to the wrong broker.

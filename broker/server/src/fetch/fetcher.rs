@@ -1,10 +1,11 @@
 //! Runs one fetch on the core of its connection: sends changes to the watches and waits for their reports.
 
+use std::borrow::Cow;
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use reactor::{host, recent_ns};
 
@@ -19,6 +20,7 @@ use crate::memory::READ_WAIT_NS;
 use reactor::timeout::Timer;
 
 mod delays;
+mod waiting;
 
 use delays::Wakeup;
 
@@ -28,23 +30,38 @@ pub(crate) struct Fetcher {
     pub(super) id: FetcherId,
     pub(crate) partitions: CachedPartitions,
     /// The context in which the partitions were last routed.
-    context: Option<RoutingContext>,
+    context: Option<RoutingContext<'static>>,
     /// The last fetch waited, so the next is likely to arrive before further records do.
     has_waited: bool,
 }
 
 /// Everything that routes depend on. While it stays the same, no partition is authorized or looked up again.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct RoutingContext {
+pub(crate) struct RoutingContext<'a> {
     pub(crate) mode: FetchMode,
     pub(crate) needs_leader: bool,
-    pub(crate) rack: Option<String>,
-    pub(crate) principal: Arc<Principal>,
-    pub(crate) user_groups: UserGroups,
+    pub(crate) rack: Option<Cow<'a, str>>,
+    pub(crate) principal: Cow<'a, Arc<Principal>>,
+    pub(crate) user_groups: Cow<'a, UserGroups>,
     pub(crate) address: IpAddr,
     /// Needed because each core counts its own metadata versions.
     pub(crate) core: usize,
     pub(crate) metadata_version: u64,
+}
+
+impl RoutingContext<'_> {
+    fn to_static(&self) -> RoutingContext<'static> {
+        RoutingContext {
+            mode: self.mode,
+            needs_leader: self.needs_leader,
+            rack: self.rack.as_deref().map(|it| it.to_owned().into()),
+            principal: Cow::Owned(Arc::clone(&self.principal)),
+            user_groups: Cow::Owned(UserGroups::clone(&self.user_groups)),
+            address: self.address,
+            core: self.core,
+            metadata_version: self.metadata_version,
+        }
+    }
 }
 
 /// The byte limits and the deadline that complete a fetch.
@@ -75,20 +92,20 @@ impl Fetcher {
     #[inline]
     pub(crate) fn route(
         &mut self,
-        context: RoutingContext,
+        context: &RoutingContext<'_>,
         resolves_all: bool,
         resolve: impl FnMut(&PartitionKey) -> Result<Route, Rejection>,
     ) -> bool {
         let mode = context.mode;
-        let is_outdated = resolves_all || mode.rejects_first || self.context.as_ref() != Some(&context);
+        let is_outdated = resolves_all || mode.rejects_first || self.context.as_ref() != Some(context);
         if is_outdated {
-            self.context = Some(context);
+            self.context = Some(context.to_static());
         }
         self.partitions.route(mode, is_outdated, resolve)
     }
 
-    /// Sends the commands that a fetch needs.
-    pub(crate) fn start<'a>(
+    #[inline]
+    pub(crate) fn prepare<'a>(
         &'a mut self,
         service: &'a Rc<FetchService>,
         limits: FetchLimits,
@@ -99,7 +116,7 @@ impl Fetcher {
         let started_ns = host().now_ns();
         let reads_all = is_new || limits.bytes_min == 0 || limits.deadline_ns <= started_ns;
         let is_tailing = std::mem::take(&mut self.has_waited) && !reads_all;
-        let mut fetch = ActiveFetch {
+        ActiveFetch {
             fetcher: self,
             service,
             connection,
@@ -109,6 +126,7 @@ impl Fetcher {
             // Each read for a follower also tells the leader where that follower is.
             counts_bytes: !is_follower && limits.bytes_min > 1,
             may_advance: !is_follower && limits.bytes_min == 1 && is_tailing,
+            reads_all,
             started_ns,
             spent_ns: 0,
             load_rounds: 0,
@@ -116,9 +134,7 @@ impl Fetcher {
             loading_cores: 0,
             has_results: false,
             wakeup: None,
-        };
-        fetch.start(reads_all);
-        fetch
+        }
     }
 }
 
@@ -131,6 +147,8 @@ pub(crate) struct ActiveFetch<'a> {
     is_follower: bool,
     counts_bytes: bool,
     may_advance: bool,
+    /// Even idle watches are asked.
+    reads_all: bool,
     started_ns: u64,
     spent_ns: u64,
     /// The rounds of loads since the last wait.
@@ -147,6 +165,7 @@ impl ActiveFetch<'_> {
     /// Reads until there is enough for a response or the wait ends. Returns the CPU time that the watches
     /// used.
     pub(crate) async fn complete(&mut self, timer: &Timer) -> u64 {
+        self.start();
         let mut is_over = false;
         loop {
             poll_fn(|context| self.poll_replies(context)).await;
@@ -177,7 +196,8 @@ impl ActiveFetch<'_> {
         self.fetcher.partitions.links.all()
     }
 
-    fn start(&mut self, reads_all: bool) {
+    /// Sends the commands that the fetch needs.
+    fn start(&mut self) {
         let (mut cores_in_use, notice_ns) = (0, self.follower_notice_ns());
         let all = self.fetcher.partitions.links.bytes_wanted();
         for at in 0..self.links().len() {
@@ -191,7 +211,7 @@ impl ActiveFetch<'_> {
             cores_in_use += usize::from(is_in_use);
             let is_local = core == self.service.context.core;
             let is_overdue = self.is_follower && (is_local || self.started_ns - link.sent_ns >= notice_ns);
-            let is_due = is_in_use && (reads_all || is_overdue || link.state != LinkState::Idle);
+            let is_due = is_in_use && (self.reads_all || is_overdue || link.state != LinkState::Idle);
             if is_due || has_new_limits || !link.changes.reads.is_empty() {
                 self.send_read(core);
             }
@@ -302,80 +322,8 @@ impl ActiveFetch<'_> {
         Poll::Pending
     }
 
-    /// Kafka: a fetch waits `remote.fetch.max.wait.ms` for remote records, however short its own wait is.
-    fn deadline_ns(&self, awaits_download: bool) -> u64 {
-        if !awaits_download {
-            return self.limits.deadline_ns;
-        }
-        let wait = self.service.context.live.get().tiering.fetch_wait;
-        self.limits.deadline_ns.max(self.started_ns + wait.as_nanos() as u64)
-    }
-
-    /// Returns false if the fetch has to end instead.
-    fn start_wait(&mut self, deadline_ns: u64) -> bool {
-        let (connection, now_ns) = (self.connection, recent_ns());
-        if now_ns >= deadline_ns {
-            if self.wakeup.is_some() {
-                self.trace_wakeup(Wakeup::Other, deadline_ns);
-            }
-            return false;
-        }
-        self.load_rounds = 0;
-        self.fetcher.has_waited = true;
-        connection.tracer.start_wait(now_ns);
-        self.arm();
-        true
-    }
-
-    /// Waits for a push. False if the fetch has to end instead.
-    fn poll_wait(&mut self, deadline_ns: u64, timer: &Timer, context: &mut Context<'_>) -> Poll<bool> {
-        let is_open = !self.connection.poll_disconnected(context) && !self.service.context.is_closing();
-        if is_open && !self.inbox.reports.is_empty() {
-            self.trace_wakeup(Wakeup::Report, deadline_ns);
-            self.receive_next();
-            return Poll::Ready(true);
-        }
-        if is_open && !self.connection.pipeline.interrupts() {
-            self.inbox.reports.wake_on_push(context);
-            ready!(timer.poll_until(deadline_ns, context));
-        }
-        self.trace_wakeup(Wakeup::Other, deadline_ns);
-        Poll::Ready(false)
-    }
-
-    #[inline]
-    fn arm(&mut self) {
-        let partitions = &mut self.fetcher.partitions;
-        let plan = self.counts_bytes.then(|| {
-            let bytes = partitions.bytes() + partitions.links.counted_bytes();
-            // Any record ends the longer wait for a download.
-            let bytes_min =
-                if bytes == 0 && partitions.awaits_download() { 1 } else { self.limits.bytes_min };
-            partitions.links.threshold(bytes_min - bytes)
-        });
-        for link in partitions.links.all_mut().iter_mut().filter(|it| it.partitions > 0) {
-            assert!(!link.is_ahead, "a watch advances only past records that complete the fetch");
-            let command = match (link.state, plan) {
-                (LinkState::Pending, None) => {
-                    link.state = LinkState::Armed;
-                    Command::Arm { sequence: link.sequence, threshold: None }
-                }
-                (LinkState::Pending, Some((threshold, _))) => {
-                    link.state = LinkState::Counting { bytes: 0, step_bytes: threshold.step_bytes };
-                    Command::Arm { sequence: link.sequence, threshold: Some(threshold) }
-                }
-                (LinkState::Counting { bytes, .. }, Some((threshold, true))) => {
-                    link.state = LinkState::Counting { bytes, step_bytes: threshold.step_bytes };
-                    Command::SetThreshold(threshold)
-                }
-                _ => continue,
-            };
-            send_command(self.service, link.core, self.fetcher.id, command);
-        }
-    }
-
     fn receive_next(&mut self) {
-        let report = self.inbox.reports.pop().expect("a report is queued");
+        let mut report = self.inbox.reports.pop().expect("a report is queued");
         self.has_results = true;
         self.spent_ns += report.spent_ns;
         self.trace_report(&report);
@@ -383,7 +331,7 @@ impl ActiveFetch<'_> {
         let (state, is_fresh) = match report.kind {
             ReportKind::Loaded => {
                 self.loading_cores -= 1;
-                return self.fetcher.partitions.record(report.results.unwrap_or_default());
+                return self.fetcher.partitions.record(&mut report.results);
             }
             _ if report.sequence != link.sequence => return,
             // These records would replace the ones before them. The next fetch reads them again.
@@ -401,22 +349,20 @@ impl ActiveFetch<'_> {
             ReportKind::Reply { is_idle: true } => (LinkState::Idle, true),
             ReportKind::Reply { is_idle: false } => (LinkState::Pending, true),
             // Data read before this fetch started may be older than what the client already knows.
-            ReportKind::Push { read_at_ns, is_armed } => (
+            ReportKind::Push { is_armed } => (
                 if is_armed { LinkState::Armed } else { LinkState::Pending },
-                link.is_fresh || read_at_ns > self.started_ns,
+                link.is_fresh || report.timing.started_ns > self.started_ns,
             ),
         };
-        match report.results.filter(|_| is_fresh) {
-            Some(results) => {
-                (link.state, link.is_fresh) =
-                    (if report.has_advanced { LinkState::Idle } else { state }, true);
-                if report.has_advanced {
-                    self.fetcher.partitions.record_advance(report.core, &results);
-                }
-                self.fetcher.partitions.record(results);
-            }
-            None => self.send_read(report.core),
+        if report.is_outdated || !is_fresh {
+            return self.send_read(report.core);
         }
+        link.state = if report.has_advanced { LinkState::Idle } else { state };
+        link.is_fresh = true;
+        if report.has_advanced {
+            self.fetcher.partitions.record_advance(report.core, &report.results);
+        }
+        self.fetcher.partitions.record(&mut report.results);
     }
 
     fn finish(&self) -> u64 {

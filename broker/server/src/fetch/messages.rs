@@ -16,6 +16,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
 
+use smallvec::SmallVec;
 use storage::read_gate::{Reader, Wait};
 
 use crate::partition::read::{FetchedData, PartitionFetch};
@@ -105,12 +106,18 @@ pub(super) struct Changes {
     pub(super) reads: Vec<(Slot, Option<(PartitionRead, u64)>)>,
 }
 
+/// Most reports are about one partition.
+pub(super) type Results = SmallVec<[(Slot, FetchedData); 1]>;
+
+/// A watch reads into it, and it reaches the fetcher without being moved.
 pub(super) struct Report {
+    pub(super) fetcher: FetcherId,
     pub(super) core: usize,
     pub(super) sequence: u64,
     pub(super) kind: ReportKind,
-    /// `None` if something changed but has to be read with a new command.
-    pub(super) results: Option<Vec<(Slot, FetchedData)>>,
+    pub(super) results: Results,
+    /// Something changed, but has to be read with a new command.
+    pub(super) is_outdated: bool,
     /// The watch has advanced past these results, and is idle.
     pub(super) has_advanced: bool,
     /// The CPU time for request quotas; 0 if no quotas are set.
@@ -120,7 +127,7 @@ pub(super) struct Report {
 }
 
 /// How a report came about, for the flight recorder.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(super) struct Timing {
     /// When its records became available, if the watch was notified of them.
     pub(super) available_ns: Option<u64>,
@@ -132,14 +139,14 @@ pub(super) struct Timing {
 impl Report {
     /// Whether it brings a waiting fetch closer to its response.
     pub(super) fn is_progress(&self) -> bool {
-        let mut results = self.results.iter().flatten();
+        let mut results = self.results.iter();
         matches!(self.kind, ReportKind::Counted { bytes: 1.. })
             || results.any(|(_, it)| it.bytes > 0 || it.deferred.is_some() || it.is_urgent())
     }
 
     /// The partition to name if the report is late.
     pub(super) fn main_slot(&self) -> Option<Slot> {
-        let largest = self.results.iter().flatten().max_by_key(|(_, it)| it.bytes);
+        let largest = self.results.iter().max_by_key(|(_, it)| it.bytes);
         self.timing.awaited.or(largest.map(|(slot, _)| *slot))
     }
 }
@@ -153,7 +160,6 @@ pub(super) enum ReportKind {
     /// This many more bytes are readable. The watch stays armed.
     Counted { bytes: usize },
     Push {
-        read_at_ns: u64,
         /// The watch has armed itself again.
         is_armed: bool,
     },

@@ -12,13 +12,14 @@ use protocol::error_code::ErrorCode;
 use protocol::fetch::{FetchPartition, FetchRequestView};
 use protocol::ids::Uuid;
 use protocol::topic_key::TopicKey;
+use storage::log::Pieces;
 use storage::read_gate::{Claim, Wait};
 
 use super::links::Links;
 use super::loads::LoadPlan;
 use super::messages::{Changes, Load, PartitionRead, Slot};
-use crate::partition::batch_headers::next_offset;
-use crate::partition::read::{FetchedData, PartitionFetch, truncate_to_batches};
+use crate::partition::batch_headers::{next_offset, truncate_to_batches};
+use crate::partition::read::{FetchedData, PartitionFetch};
 use crate::placement::PartitionId;
 
 /// A topic as the client identifies it: by name up to Fetch version 12, by id from version 13.
@@ -206,21 +207,36 @@ impl CachedPartitions {
         self.upsert_named(request);
     }
 
-    #[inline]
+    /// A client mostly names the partitions of its last response, in their order. Those need no lookup.
     fn upsert_named(&mut self, request: &FetchRequestView<'_>) {
+        let mut matched = 0;
         for topic in request.topics() {
-            let mut key = PartitionKey { topic: self.topic_ref(topic.key), partition: 0 };
+            let mut key = None;
             for requested in topic.partitions {
+                if let Some(&slot) = self.response.get(matched)
+                    && self.entries[slot as usize].reads(topic.key, requested.index)
+                {
+                    self.set_requested(slot, requested);
+                    matched += 1;
+                    continue;
+                }
+                let key =
+                    key.get_or_insert_with(|| PartitionKey { topic: TopicRef::of(topic.key), partition: 0 });
                 key.partition = requested.index;
-                self.upsert(&key, requested);
+                self.upsert(key, requested);
             }
         }
     }
 
-    /// A fetch mostly names the topic that the last response began with, whose name then needs no allocation.
-    fn topic_ref(&self, key: TopicKey<'_>) -> TopicRef {
-        let last = self.response_keys().next().filter(|it| it.topic.key() == key);
-        last.map_or_else(|| TopicRef::of(key), |it| it.topic.clone())
+    fn set_requested(&mut self, slot: Slot, requested: FetchPartition) {
+        let entry = &mut self.entries[slot as usize];
+        if entry.requested != requested {
+            entry
+                .sent_offset
+                .take_if(|_| entry.requested.current_leader_epoch != requested.current_leader_epoch);
+            entry.requested = requested;
+            self.mark_changed(slot);
+        }
     }
 
     #[inline]
@@ -241,14 +257,7 @@ impl CachedPartitions {
 
     fn upsert(&mut self, key: &PartitionKey, requested: FetchPartition) -> Slot {
         if let Some(&slot) = self.slots.get(key) {
-            let entry = &mut self.entries[slot as usize];
-            if entry.requested != requested {
-                entry
-                    .sent_offset
-                    .take_if(|_| entry.requested.current_leader_epoch != requested.current_leader_epoch);
-                entry.requested = requested;
-                self.mark_changed(slot);
-            }
+            self.set_requested(slot, requested);
             return slot;
         }
         let (key, order, result) = (key.clone(), self.next_order, FetchedData::from_error(ErrorCode::NONE));
@@ -330,11 +339,12 @@ impl CachedPartitions {
         let (mut rejects_next, mut is_any_visible) = (mode.rejects_first, false);
         for &slot in &self.changed {
             let entry = &mut self.entries[slot as usize];
-            let known = entry.read.filter(|_| !is_outdated);
-            let route = known.map_or_else(
-                || resolve(&entry.key),
-                |it| Ok(Route { id: it.id, core: it.core, preferred_replica: it.request.nearer_replica }),
-            );
+            if !is_outdated && entry.is_read_as_requested(mode) {
+                is_any_visible = true;
+                continue;
+            }
+            let known = entry.read.as_ref().filter(|_| !is_outdated);
+            let route = known.map_or_else(|| resolve(&entry.key), |it| Ok(route_of(it)));
             is_any_visible |= !matches!(route, Err(Rejection::Hidden(_)));
             let read = route.map(|route| entry.to_read(route, mode, std::mem::take(&mut rejects_next)));
             entry.set_read(slot, read, &mut self.links);
@@ -359,14 +369,14 @@ impl CachedPartitions {
         }
     }
 
-    #[inline]
-    pub(super) fn record(&mut self, results: Vec<(Slot, FetchedData)>) {
+    /// Takes the results, and leaves the ones that they replace.
+    pub(super) fn record(&mut self, results: &mut [(Slot, FetchedData)]) {
         for (slot, result) in results {
             match result.moved_to {
-                None => self.entries[slot as usize].result = result,
-                Some(core) => self.moved.push((slot, core)),
+                None => std::mem::swap(&mut self.entries[*slot as usize].result, result),
+                Some(core) => self.moved.push((*slot, core)),
             }
-            self.mark_changed(slot);
+            self.mark_changed(*slot);
         }
     }
 
@@ -602,7 +612,7 @@ impl CachedPartitions {
     pub(crate) fn end_fetch(&mut self, were_sent: bool) {
         self.changed.retain(|slot| {
             let entry = &mut self.entries[*slot as usize];
-            (entry.result.parts, entry.result.bytes, entry.result.is_limited) = (Vec::new(), 0, false);
+            (entry.result.parts, entry.result.bytes, entry.result.is_limited) = (Pieces::new(), 0, false);
             entry.result.deferred = None;
             entry.result.is_refused = false;
             entry.result.aborted.iter_mut().for_each(Vec::clear);
@@ -614,8 +624,24 @@ impl CachedPartitions {
 }
 
 impl CachedPartition {
+    /// False for a free slot, whose key is outdated.
+    fn reads(&self, topic: TopicKey<'_>, index: i32) -> bool {
+        self.read.is_some() && self.key.partition == index && self.key.topic.key() == topic
+    }
+
     fn read_offset(&self) -> i64 {
         self.sent_offset.unwrap_or(i64::MIN).max(self.requested.fetch_offset)
+    }
+
+    /// Usually so when a consumer confirms the offset that its watch has assumed.
+    fn is_read_as_requested(&self, mode: FetchMode) -> bool {
+        let Some(read) = self.read.as_ref().filter(|_| mode.follower.is_none()) else { return false };
+        let is_same = read.request.offset == self.read_offset()
+            && read.request.leader_epoch == self.requested.current_leader_epoch.max(-1)
+            && read.request.last_fetched_epoch == self.requested.last_fetched_epoch
+            && read.bytes_max == usize::try_from(self.requested.max_bytes).ok();
+        debug_assert!(!is_same || *read == self.to_read(route_of(read), mode, false));
+        is_same
     }
 
     fn to_read(&self, route: Route, mode: FetchMode, is_rejected: bool) -> PartitionRead {
@@ -677,6 +703,10 @@ impl CachedPartition {
         self.was_known |= error != ErrorCode::UNKNOWN_TOPIC_ID;
         must_include
     }
+}
+
+fn route_of(read: &PartitionRead) -> Route {
+    Route { id: read.id, core: read.core, preferred_replica: read.request.nearer_replica }
 }
 
 #[cfg(test)]

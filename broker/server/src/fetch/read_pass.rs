@@ -4,17 +4,17 @@ use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
 use protocol::error_code::ErrorCode;
-use storage::disk::LocalFuture;
 
-use super::messages::{Load, Slot, Timing};
-use crate::partition::read::{FetchedData, PartitionFetch, ReadResult};
+use super::messages::{Load, Results, Slot};
+use crate::partition::read::{FetchedData, PartitionFetch, Reading};
 use crate::partition::subscribers::Subscription;
 
 /// The maximum number of concurrent reads of one fetch on one core, so that fetches take turns at the disk.
 pub(super) const CONCURRENT_READS_MAX: usize = 16;
 
-pub(super) struct ReadPass {
-    results: Vec<(Slot, FetchedData)>,
+pub(super) struct ReadPass<'a> {
+    /// In call order.
+    results: &'a mut Results,
     running: Vec<RunningRead>,
     bytes_max: usize,
     bytes_left: usize,
@@ -27,12 +27,11 @@ struct RunningRead {
     /// The read's index in [`ReadPass::results`].
     index: usize,
     reserved: usize,
-    reading: LocalFuture<'static, FetchedData>,
+    reading: Reading,
 }
 
-impl ReadPass {
-    pub(super) fn new(bytes_max: usize, partitions: usize) -> Self {
-        let results = Vec::with_capacity(partitions);
+impl<'a> ReadPass<'a> {
+    pub(super) fn new(bytes_max: usize, results: &'a mut Results) -> Self {
         Self {
             results,
             running: Vec::new(),
@@ -58,7 +57,7 @@ impl ReadPass {
         &mut self,
         slot: Slot,
         subscription: &Subscription,
-        request: PartitionFetch,
+        request: &PartitionFetch,
         bytes_max: Option<usize>,
         load: Option<&Load>,
     ) {
@@ -67,30 +66,28 @@ impl ReadPass {
             None => (bytes_max.map(|bytes| bytes.min(self.bytes_left)), self.is_first()),
         };
         let partition = subscription.partition();
-        let outcome = partition.read_within_memory(request, limit, is_first);
+        let index = self.results.len();
+        self.results.push((slot, FetchedData::from_error(ErrorCode::NONE)));
+        let (_, fetched) = &mut self.results[index];
+        let reading = partition.read_within_memory(request, limit, is_first, fetched);
         // Order: arm after the read, which may advance the high watermark and reports that itself, and before
         // any await.
         subscription.arm();
-        let results = match outcome {
-            ReadResult::Now(results) => results,
-            ReadResult::Later(mut reading) => {
-                // It gets its waker when the pass next waits.
-                match reading.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-                    Poll::Ready(results) => results,
-                    Poll::Pending => {
-                        let reserved = partition.bytes_from(request.offset, limit.unwrap_or(0));
-                        self.bytes_left = self.bytes_left.saturating_sub(reserved);
-                        partition.count_read(reserved);
-                        self.running.push(RunningRead { index: self.results.len(), reserved, reading });
-                        FetchedData::from_error(ErrorCode::NONE)
-                    }
+        if let Some(mut reading) = reading {
+            // It gets its waker when the pass next waits.
+            match reading.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(read) => *fetched = read,
+                Poll::Pending => {
+                    let reserved = partition.bytes_from(request.offset, limit.unwrap_or(0));
+                    self.bytes_left = self.bytes_left.saturating_sub(reserved);
+                    partition.count_read(reserved);
+                    self.running.push(RunningRead { index, reserved, reading });
                 }
             }
-        };
-        partition.count_read(results.bytes);
-        self.bytes_left = self.bytes_left.saturating_sub(results.bytes);
-        self.has_records |= results.bytes > 0;
-        self.results.push((slot, results));
+        }
+        partition.count_read(fetched.bytes);
+        self.bytes_left = self.bytes_left.saturating_sub(fetched.bytes);
+        self.has_records |= fetched.bytes > 0;
     }
 
     /// Whether the next read may exceed its limit in order to return one complete batch.
@@ -124,11 +121,10 @@ impl ReadPass {
         .await;
     }
 
-    /// Returns the results in call order.
-    pub(super) fn finish(self, timing: &mut Timing) -> Vec<(Slot, FetchedData)> {
+    /// Returns the partition whose disk read ended last.
+    pub(super) fn finish(self) -> Option<Slot> {
         assert!(!self.is_running(), "all reads have ended");
-        timing.awaited = self.awaited.or(timing.awaited);
-        self.results
+        self.awaited
     }
 }
 
@@ -142,7 +138,8 @@ mod tests {
 
     #[test]
     fn a_budget_of_zero_does_not_read_a_batch_of_every_partition() {
-        let mut pass = ReadPass::new(0, 2);
+        let mut results = Results::new();
+        let mut pass = ReadPass::new(0, &mut results);
         for (index, bytes) in [0, 100].into_iter().enumerate() {
             assert!(pass.is_first());
             pass.reject(index as Slot, ErrorCode::NONE);

@@ -12,9 +12,9 @@ pub(crate) struct Tracer {
     /// The start of the first wait, and the end of the last.
     wait_ns: Cell<Option<(u64, u64)>>,
     /// The slowest read before the first wait.
-    before_wait: RefCell<Option<ReadTrace>>,
+    before_wait: RefCell<Option<Box<ReadTrace>>>,
     /// The slowest read since the last wait, or since the start.
-    latest: RefCell<Option<ReadTrace>>,
+    latest: RefCell<Option<Box<ReadTrace>>>,
 }
 
 impl Tracer {
@@ -33,7 +33,7 @@ impl Tracer {
     }
 
     pub(super) fn record_read(&self, read: ReadTrace) {
-        self.latest.replace(slower(self.latest.take(), Some(read)));
+        self.latest.replace(slower(self.latest.take(), Some(Box::new(read))));
     }
 
     #[inline]
@@ -54,6 +54,6 @@ impl Tracer {
     }
 }
 
-fn slower(one: Option<ReadTrace>, other: Option<ReadTrace>) -> Option<ReadTrace> {
+fn slower(one: Option<Box<ReadTrace>>, other: Option<Box<ReadTrace>>) -> Option<Box<ReadTrace>> {
     one.into_iter().chain(other).max_by_key(|it| it.trip.end.saturating_sub(it.trip.start))
 }

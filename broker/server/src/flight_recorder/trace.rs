@@ -23,7 +23,7 @@ pub(crate) struct FetchTrace {
     /// From its first wait for records until it could have responded.
     pub(crate) wait: Option<Range<u64>>,
     /// Its slowest read outside that wait, unless all were fast.
-    pub(crate) read: Option<ReadTrace>,
+    pub(crate) read: Option<Box<ReadTrace>>,
 }
 
 /// The way of one core's records to a fetch.

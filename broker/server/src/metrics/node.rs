@@ -10,7 +10,8 @@ use super::users::UserTraffic;
 
 #[derive(Debug, Default)]
 pub(crate) struct NodeMetrics {
-    pub(super) phases: RequestPhases,
+    /// By API key.
+    pub(super) phases: BTreeMap<i16, RequestPhases>,
     pub(super) follower_fetched_bytes: u64,
     pub(super) lags: ReplicaLags,
     pub(super) non_preferred_leaders: usize,
@@ -26,8 +27,8 @@ impl NodeMetrics {
             users: UserTraffic::combine(cores.clone().map(|it| &it.state.users)),
             ..Self::default()
         };
-        for Snapshot { phases, follower_fetched_bytes, state, .. } in cores {
-            node.phases.add(phases);
+        for Snapshot { apis, follower_fetched_bytes, state, .. } in cores {
+            apis.iter().for_each(|(key, api)| node.phases.entry(*key).or_default().add(&api.phases));
             node.follower_fetched_bytes += follower_fetched_bytes;
             node.lags.include(&state.replicas.lags);
             node.non_preferred_leaders += state.replicas.non_preferred_leaders;

@@ -1,7 +1,5 @@
 //! Divides a request's time into the phases that Apache Kafka reports.
 
-use std::collections::BTreeMap;
-
 use protocol::api_key::ApiKey;
 
 use super::RequestTiming;
@@ -42,34 +40,34 @@ impl Completion {
     }
 }
 
-/// One histogram per phase, by API key and by whether the request is a follower's fetch.
+/// One API's histogram per phase: of all other requests, and of followers' fetches.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RequestPhases(BTreeMap<(i16, bool), Box<[Histogram; NAMES.len()]>>);
+pub(crate) struct RequestPhases([Option<Box<[Histogram; NAMES.len()]>>; 2]);
 
 impl RequestPhases {
     pub(super) fn record(&mut self, timing: &RequestTiming, completion: &Completion) {
-        let histograms = self.0.entry((timing.api, timing.is_follower_fetch)).or_default();
+        let histograms = self.0[usize::from(timing.is_follower_fetch)].get_or_insert_default();
         for (histogram, duration_ns) in histograms.iter_mut().zip(divide(timing, completion)) {
             histogram.record(&PHASE, duration_ns);
         }
     }
 
     pub(super) fn add(&mut self, other: &Self) {
-        for (key, histograms) in &other.0 {
-            let sums = self.0.entry(*key).or_default();
+        for (sums, histograms) in self.0.iter_mut().zip(&other.0) {
+            let Some(histograms) = histograms else { continue };
+            let sums = sums.get_or_insert_default();
             sums.iter_mut().zip(histograms.iter()).for_each(|(sum, histogram)| sum.add(histogram));
         }
     }
 
     /// Each histogram, with the names of its request and its phase.
-    pub(super) fn series(&self) -> impl Iterator<Item = ([&'static str; 2], &Histogram)> {
-        self.0.iter().flat_map(|(&(api, is_follower), histograms)| {
-            let request = match ApiKey::from_i16(api) {
-                Some(ApiKey::Fetch) if is_follower => "FetchFollower",
-                Some(ApiKey::Fetch) => "FetchConsumer",
-                api => api.map_or("unknown", ApiKey::name),
-            };
-            NAMES.map(|phase| [request, phase]).into_iter().zip(histograms.iter())
+    pub(super) fn series(&self, api: i16) -> impl Iterator<Item = ([&'static str; 2], &Histogram)> {
+        let requests = match ApiKey::from_i16(api) {
+            Some(ApiKey::Fetch) => ["FetchConsumer", "FetchFollower"],
+            api => [api.map_or("unknown", ApiKey::name); 2],
+        };
+        requests.into_iter().zip(&self.0).flat_map(|(request, histograms)| {
+            NAMES.map(|phase| [request, phase]).into_iter().zip(histograms.iter().flat_map(|it| it.iter()))
         })
     }
 }

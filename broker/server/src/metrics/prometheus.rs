@@ -124,7 +124,8 @@ impl FamilyWriter<'_> {
         match source {
             NodeSource::Single(read) => self.write_sample(&[], Some(Integer(read(node)))),
             NodeSource::Phases => {
-                node.phases.series().for_each(|(labels, it)| self.write_histogram(&labels, &PHASE, it));
+                let series = node.phases.iter().flat_map(|(api, phases)| phases.series(*api));
+                series.for_each(|(labels, it)| self.write_histogram(&labels, &PHASE, it));
             }
             NodeSource::Follower(read) => {
                 for (id, lag) in &node.lags.followers {

@@ -20,7 +20,7 @@ use super::admission::Step;
 use super::affinity::{Affinity, HandledRequest, SMALL_PRODUCE_BYTES_MAX};
 use super::frames::{FrameError, FrameReader};
 use super::recording::{Departure, NextArrival};
-use super::replies::{Batch, ResponseQueue, WriteAction};
+use super::replies::{ResponseQueue, WriteAction};
 use super::standing::Standing;
 use super::{admission, close_log, large_write, phases, throttle};
 use crate::api;
@@ -30,6 +30,7 @@ use crate::flight_recorder::request::Stage;
 use crate::memory::{Charge, Lane, Pace, Use};
 use crate::metrics::RequestTiming;
 use crate::request::group::pace_request;
+use crate::request::response::{INSERTS_MAX, Response};
 use crate::shard::Shard;
 use reactor::timeout::with_timeout;
 use security::tls::conn::Session;
@@ -41,8 +42,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// About what it takes to close a connection.
 const CLOSE_COST_NS: u64 = 25_000;
 const LARGE_READ_BYTES: usize = 16 << 10;
-/// Responses up to these limits are first offered to the socket directly, which needs no boxed future.
-const DIRECT_PARTS_MAX: usize = 32;
+/// Responses up to this size are first offered to the socket directly, which needs no boxed future.
 const DIRECT_BYTES_MAX: usize = 64 << 10;
 
 /// A client connection and its queue of responses.
@@ -130,11 +130,11 @@ impl ConnectionTask {
             if is_writing && migration.is_none() {
                 Box::pin(self.finish(writing)).await;
             }
-            on_end(shard, connection, *number, migration);
+            on_end(shard, connection, *number, migration.map(|it| *it));
         }
     }
 
-    async fn read_until_end(&self, affinity: Affinity) -> Result<Option<Migration>, ReadError> {
+    async fn read_until_end(&self, affinity: Affinity) -> Result<Option<Box<Migration>>, ReadError> {
         let end = self.read_requests(affinity).await;
         self.record_disconnect();
         if !matches!(end, Ok(Some(_))) {
@@ -174,7 +174,7 @@ impl ConnectionTask {
         }
     }
 
-    async fn read_requests(&self, mut affinity: Affinity) -> Result<Option<Migration>, ReadError> {
+    async fn read_requests(&self, mut affinity: Affinity) -> Result<Option<Box<Migration>>, ReadError> {
         let Self { shard, connection, replies, .. } = self;
         let (mut frames, mut upload) = (FrameReader::default(), None);
         loop {
@@ -192,12 +192,8 @@ impl ConnectionTask {
                 if let Some(core) = target_core
                     && let Some((socket, session)) = Box::pin(self.release()).await
                 {
-                    return Ok(Some(Migration {
-                        core,
-                        socket,
-                        session,
-                        affinity: affinity.after_migration(),
-                    }));
+                    let affinity = affinity.after_migration();
+                    return Ok(Some(Box::new(Migration { core, socket, session, affinity })));
                 }
                 if frames.held_bytes() > 0 {
                     self.yield_if_spent().await;
@@ -402,7 +398,7 @@ impl ConnectionTask {
         let Self { shard, connection, replies, .. } = self;
         let mut first_in_line_ns = 0;
         loop {
-            let mut batch = match replies.next(connection).await {
+            let batch = match replies.next(connection).await {
                 WriteAction::Write(batch) => batch,
                 WriteAction::Done(reason) => {
                     if let Some(reason) = reason {
@@ -412,17 +408,15 @@ impl ConnectionTask {
                     break;
                 }
             };
-            self.is_sending.set(true);
+            let bytes = batch.bytes();
             let mut ready_ns = None;
-            let written = match write_directly(&*connection.conn, &mut batch) {
-                Ok(()) if !batch.responses.parts.is_empty() => {
+            let written = match write_directly(&*connection.conn, &batch) {
+                Ok(written) if written < bytes => {
                     ready_ns = Some(host().now_ns());
-                    let usage = replies.charge_unwritten(&connection.caller);
-                    large_write::write(connection, &mut batch.responses.parts, usage).await
+                    self.write_rest(batch, written).await
                 }
-                written => written,
+                written => written.map(|_| batch.recycle()),
             };
-            self.is_sending.set(false);
             connection.in_flight.set(replies.len());
             if let Err(error) = written {
                 replies.end_write(|_| {});
@@ -432,55 +426,56 @@ impl ConnectionTask {
                 break;
             }
             let sent_ns = host().now_ns();
-            let ready_ns = ready_ns.unwrap_or(sent_ns);
             // Of a larger response, only the last piece can have been batched.
-            let was_batched = batch.bytes <= DIRECT_BYTES_MAX && connection.conn.was_batched();
-            self.record_sent(batch, Departure { first_in_line_ns, ready_ns, sent_ns, was_batched });
+            let was_batched =
+                ready_ns.is_some() && bytes <= DIRECT_BYTES_MAX && connection.conn.was_batched();
+            let ready_ns = ready_ns.unwrap_or(sent_ns);
+            self.record_sent(bytes as u64, Departure { first_in_line_ns, ready_ns, sent_ns, was_batched });
             first_in_line_ns = sent_ns;
         }
         replies.end();
         connection.conn.close();
     }
 
+    async fn write_rest(&self, batch: Response, written_bytes: usize) -> io::Result<()> {
+        let usage = self.replies.charge_unwritten(&self.connection.caller);
+        let mut parts = batch.into_parts();
+        remove_written(&mut parts, written_bytes);
+        self.is_sending.set(true);
+        let written = large_write::write(&self.connection, &mut parts, usage).await;
+        self.is_sending.set(false);
+        written
+    }
+
     #[inline]
-    fn record_sent(&self, batch: Batch, mut departure: Departure) {
+    fn record_sent(&self, bytes: u64, mut departure: Departure) {
         let Self { shard, connection, replies, .. } = self;
         connection.active_ns.set(departure.sent_ns);
-        shard.context.metrics.sent_bytes.add(batch.bytes as u64);
-        shard.connections.count_sent(self.number, &connection.caller, batch.bytes as u64);
+        shard.context.metrics.sent_bytes.add(bytes);
+        shard.connections.count_sent(self.number, &connection.caller, bytes);
         replies.end_write(|request| {
             let completion = phases::completion(request, &connection.caller, departure);
             shard.context.metrics.request_completed(&request.timing, request.response_bytes, &completion);
             request.record(&shard.context.recorder, &connection.caller, departure);
             departure.first_in_line_ns = departure.ready_ns;
         });
-        batch.responses.recycle();
     }
 }
 
-/// Writes as much as the socket accepts without blocking, and removes that from the batch.
-#[inline]
-fn write_directly(conn: &dyn Conn, batch: &mut Batch) -> io::Result<()> {
-    let parts = &mut batch.responses.parts;
-    if parts.len() > DIRECT_PARTS_MAX || batch.bytes > DIRECT_BYTES_MAX || conn.would_batch(parts) {
-        return Ok(());
+/// Writes as much as the socket accepts without blocking, and returns how much that is.
+fn write_directly(conn: &dyn Conn, batch: &Response) -> io::Result<usize> {
+    if batch.insert_count() > INSERTS_MAX || batch.bytes() > DIRECT_BYTES_MAX || conn.is_batching() {
+        return Ok(0);
     }
-    let written = match &parts[..] {
-        [part] => conn.write_now(&[IoSlice::new(part)])?,
-        // A fetch of one partition.
-        [head, records, tail] => conn.write_now(&[head, records, tail].map(|part| IoSlice::new(part)))?,
-        _ => {
-            let mut slices = [IoSlice::new(&[]); DIRECT_PARTS_MAX];
-            slices.iter_mut().zip(&*parts).for_each(|(slice, part)| *slice = IoSlice::new(part));
-            conn.write_now(&slices[..parts.len()])?
-        }
-    };
-    if written == batch.bytes {
-        parts.clear()
-    } else {
-        remove_written(parts, written)
-    }
-    Ok(())
+    let empty = IoSlice::new(&[]);
+    let slices: &mut [IoSlice<'_>] =
+        if batch.insert_count() <= 1 { &mut [empty; 3] } else { &mut [empty; 2 * INSERTS_MAX + 1] };
+    let mut count = 0;
+    batch.for_each_slice(|slice| {
+        slices[count] = IoSlice::new(slice);
+        count += 1;
+    });
+    conn.write_now(&slices[..count])
 }
 
 fn remove_written(parts: &mut Vec<Bytes>, mut written: usize) {

@@ -18,7 +18,7 @@ use super::affinity::Affinity;
 use super::connection::{ConnectionTask, Migration};
 use crate::connections::balancer::{Admission, NewConnection};
 use crate::connections::transfers::Transfers;
-use crate::connections::{Caller, ClientInfo, Connection, Identity};
+use crate::connections::{Caller, CallerState, ClientInfo, Connection, Identity};
 use crate::shard::{Shard, current_shard};
 use reactor::timeout::with_timeout;
 use security::tls::conn::{Session, Tls};
@@ -270,7 +270,7 @@ fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc
     let connection = Rc::new(Connection {
         conn,
         tls,
-        caller: Caller {
+        caller: Caller::from(CallerState {
             peer,
             listener,
             controller: is_controller.then(|| shard.connections.controller_listener.new_connection()),
@@ -281,7 +281,7 @@ fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc
             quota_state: Rc::default(),
             meter: Rc::default(),
             timer: Rc::default(),
-        },
+        }),
         opened_ns: host().now_ns(),
         active_ns: Cell::new(host().now_ns()),
         in_flight: Cell::new(0),

@@ -27,13 +27,15 @@ const PROMPT_RESPONSE_NS: u64 = 20_000_000;
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 /// The decoder refuses a request that needs more.
 const DECODED_BYTES_PER_BYTE_MAX: usize = 16;
-/// One vectored write has at most this many slices and about this many bytes.
-const WRITE_PARTS_MAX: usize = 256;
+/// One vectored write has about this many inserts and bytes at most.
+const WRITE_INSERTS_MAX: usize = 128;
 const WRITE_BYTES_MAX: usize = 1 << 20;
+/// The smallest capacity of a queue.
+const KEPT_REQUESTS_MAX: usize = 4;
 const RESPONSES: Lane = Use::Requests.at(Pace::Unchecked);
 
 thread_local! {
-    /// Idle connections, which are the majority, hold no queue.
+    /// Idle connections, which are the majority, hold at most a short queue.
     static QUEUES: Spares<VecDeque<Queued>> = Spares::default();
 }
 
@@ -67,29 +69,10 @@ pub(crate) struct ResponseQueue {
 
 /// The writer's next action.
 pub(crate) enum WriteAction {
-    Write(Batch),
+    /// Responses that are sent with one write, concatenated.
+    Write(Response),
     /// There are no more responses; close the connection.
     Done(Option<CloseReason>),
-}
-
-/// Responses that are sent with one write.
-pub(crate) struct Batch {
-    /// The responses, concatenated.
-    pub(crate) responses: Response,
-    pub(crate) bytes: usize,
-}
-
-impl Batch {
-    fn add(&mut self, mut response: Response, bytes: usize) {
-        self.bytes += bytes;
-        self.responses.parts.append(&mut response.parts);
-        response.recycle();
-    }
-
-    #[inline]
-    fn is_full(&self) -> bool {
-        self.responses.parts.len() >= WRITE_PARTS_MAX || self.bytes >= WRITE_BYTES_MAX
-    }
 }
 
 impl ResponseQueue {
@@ -110,16 +93,17 @@ impl ResponseQueue {
     /// Whether the connection must stop handling requests until responses are written.
     #[inline]
     pub(crate) fn is_full(&self, now_ns: impl FnOnce() -> u64) -> bool {
-        let held_bytes = self.held_bytes.get();
+        self.len() >= PIPELINE_MAX || (self.held_bytes.get() >= FREE_BYTES && self.holds_too_much(now_ns()))
+    }
+
+    fn holds_too_much(&self, now_ns: u64) -> bool {
         let is_late = || {
             let queue = self.queue.borrow();
             queue
                 .get(self.writing.get())
-                .is_none_or(|it| now_ns() >= it.request.timing.started_ns + PROMPT_RESPONSE_NS)
+                .is_none_or(|it| now_ns >= it.request.timing.started_ns + PROMPT_RESPONSE_NS)
         };
-        self.len() >= PIPELINE_MAX
-            || held_bytes >= QUEUED_BYTES_MAX
-            || (held_bytes >= FREE_BYTES && self.memory.is_scarce(self.lane.get()) && is_late())
+        self.held_bytes.get() >= QUEUED_BYTES_MAX || (self.memory.is_scarce(self.lane.get()) && is_late())
     }
 
     pub(super) fn lane(&self) -> Lane {
@@ -214,9 +198,9 @@ impl ResponseQueue {
             return Poll::Ready(WriteAction::Done(Some(CloseReason::AuthenticationFailed)));
         }
         let mut queue = self.queue.borrow_mut();
-        let mut batch: Option<Batch> = None;
+        let mut batch: Option<Response> = None;
         while let Some(Queued { reply, request, .. }) = queue.get_mut(self.writing.get())
-            && batch.as_ref().is_none_or(|it| !it.is_full() && !self.is_finished.get())
+            && batch.as_ref().is_none_or(|it| !fills_write(it) && !self.is_finished.get())
         {
             request.timing.name_work();
             let resolved = match reply {
@@ -234,8 +218,8 @@ impl ResponseQueue {
                     request.detail = Detail::take(&connection.caller);
                     request.response_bytes = response.bytes();
                     match &mut batch {
-                        Some(batch) => batch.add(response, request.response_bytes),
-                        None => batch = Some(Batch { responses: response, bytes: request.response_bytes }),
+                        Some(batch) => batch.append(response),
+                        None => batch = Some(response),
                     }
                     self.writing.update(|it| it + 1);
                 }
@@ -306,8 +290,12 @@ impl ResponseQueue {
     }
 }
 
+fn fills_write(batch: &Response) -> bool {
+    batch.insert_count() >= WRITE_INSERTS_MAX || batch.bytes() >= WRITE_BYTES_MAX
+}
+
 fn give_back_if_empty(queue: &mut VecDeque<Queued>) {
-    if queue.is_empty() {
+    if queue.capacity() > KEPT_REQUESTS_MAX && queue.is_empty() {
         QUEUES.with(|spares| spares.put(std::mem::take(queue)));
     }
 }

@@ -89,9 +89,10 @@ impl MeteredRequest {
 
     fn finish(&self, reply: Reply) -> Reply {
         match reply {
-            Reply::Now(mut response) => {
-                self.apply_throttle(&mut response);
-                Reply::Now(response)
+            Reply::Now(response) => {
+                let mut parts = response.into_parts();
+                self.apply_throttle(&mut parts);
+                Reply::Now(Response::from_parts(parts))
             }
             // Kafka: the time of a request without a response is not charged to any quota.
             reply => {
@@ -102,16 +103,17 @@ impl MeteredRequest {
     }
 
     /// Writes the longest throttle time of all quotas into the response, and mutes the connection.
-    fn apply_throttle(&self, response: &mut Response) {
+    fn apply_throttle(&self, parts: &mut Vec<Bytes>) {
         let Self { shard, caller, key, version, client_id, throttle_ms } = self;
-        let response_throttle_ms = throttle_time::read(*key, *version, &response.parts);
+        let response_throttle_ms = throttle_time::read(*key, *version, parts);
         let (mut quota_type, mut throttle_ms) = match key {
             ApiKey::Produce => (QuotaType::Produce, *throttle_ms),
             // The Fetch handler has already applied the quotas, once it knew the response's size.
             ApiKey::Fetch => return caller.quota_state.mute(response_throttle_ms),
             // Unlike Kafka, send the records anyway: they are acquired, and would stay locked for nothing.
             ApiKey::ShareFetch => {
-                let (client, bytes) = (caller.quota_client(client_id), response.bytes() as f64);
+                let client = caller.quota_client(client_id);
+                let bytes = parts.iter().map(Bytes::len).sum::<usize>() as f64;
                 (QuotaType::Fetch, shard.quotas.record_usage(&client, QuotaType::Fetch, bytes))
             }
             _ => (QuotaType::ControllerMutation, response_throttle_ms),
@@ -129,7 +131,7 @@ impl MeteredRequest {
             (quota_type, throttle_ms) = (QuotaType::Request, time_ms);
         }
         if throttle_ms > 0 {
-            throttle_time::write(*key, *version, &mut response.parts, throttle_ms);
+            throttle_time::write(*key, *version, parts, throttle_ms);
             caller.quota_state.mute(throttle_ms);
             shard.quotas.record_throttled(&caller.quota_client(client_id), quota_type, throttle_ms);
         }

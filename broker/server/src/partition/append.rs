@@ -352,7 +352,8 @@ impl Partition {
         batch: &[u8],
         now_ms: i64,
     ) -> Result<Appended, ProduceOutcome> {
-        let attempt = self.attempt(produced);
+        self.record_any_rollback(log);
+        let attempt = if self.refused_batches.is_empty() { None } else { self.attempt(produced) };
         if attempt.is_some_and(|it| self.awaits_earlier_batch(log, it)) {
             return Err(ProduceOutcome::gap().with_log_start(log));
         }

@@ -127,7 +127,7 @@ impl FlushObserver for Partition {
         self.meter.end_flush(log, &log_dir, flushed, now_ns);
         log_dir.health.record_flush();
         // No further flush may follow a failure or a truncation.
-        let has_more = log.is_scheduled() && log.fenced().is_none();
+        let has_more = log.is_scheduled() && !log.is_fenced();
         log_dir.unflushed.release(self.id(), if has_more { log.acknowledged_offset() } else { i64::MAX });
         self.record_any_rollback(log);
         self.advance_timed_appends(log, None);

@@ -13,7 +13,7 @@ use cluster::write_caching::RECORDS_MAX;
 use protocol::records::batch::{BatchView, HEADER_BYTES, batches};
 use reactor::host;
 use storage::Error;
-use storage::log::{Log, ReadOutcome, Slices};
+use storage::log::{Batches, Log, ReadOutcome};
 
 use super::append::{ProduceOutcome, ProducedRecords};
 use super::{Partition, recovery_report};
@@ -70,6 +70,11 @@ impl Partition {
         if self.settings.borrow().write_cache.is_none() && !log.write_cache().was_used() {
             return None;
         }
+        self.find_interrupted_producer(log, produced)
+    }
+
+    #[cold]
+    fn find_interrupted_producer(&self, log: &Log, produced: &ProducedRecords) -> Option<(i64, i64)> {
         let view = BatchView::parse(&produced.records).ok().filter(|it| !it.is_transactional())?;
         let attempt = self.attempt(produced)?;
         attempt.batch.first_missing(&log.producers())?;
@@ -111,14 +116,14 @@ async fn has_gap_after(log: &Rc<Log>, offset: i64) -> Result<bool, Error> {
             ReadOutcome::Now(read) => read?,
             ReadOutcome::Later(read) => read.await?,
         };
-        if has_only_gaps(&first) {
+        if has_only_gaps(&first.into()) {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-pub(super) fn has_only_gaps(slices: &Slices) -> bool {
+pub(super) fn has_only_gaps(slices: &Batches) -> bool {
     let count = (slices.bytes / HEADER_BYTES) as i64;
     let is_gap = |batch: BatchView<'_>| batch.count() == 0 && !batch.has_producer_id();
     count > 0

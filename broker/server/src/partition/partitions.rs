@@ -114,7 +114,8 @@ impl Partitions {
     }
 
     pub(crate) fn remove(&self, id: PartitionId) {
-        self.created.borrow_mut().remove(&id);
+        let removed = self.created.borrow_mut().remove(&id);
+        removed.inspect(|it| it.is_removed.set(true));
     }
 
     /// Returns a partition that this core owns, creating it on first use if the image has it. A task that has
@@ -124,6 +125,11 @@ impl Partitions {
             let is_offline = partition.log_dir.borrow().health.is_offline();
             return if is_offline { Err(ErrorCode::KAFKA_STORAGE_ERROR) } else { Ok(partition.clone()) };
         }
+        self.get_new(id)
+    }
+
+    #[cold]
+    fn get_new(&self, id: PartitionId) -> Result<Rc<Partition>, ErrorCode> {
         if self.detached.contains(id) {
             return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }

@@ -3,15 +3,13 @@
 use std::rc::Rc;
 use std::task::Poll;
 
-use bytes::Bytes;
 use cluster::replication::FollowerFetch;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::AbortedTransaction;
-use protocol::records::batch::{LENGTH_OVERHEAD_BYTES, declared_len};
 use reactor::host;
 use storage::Error;
 use storage::disk::{Class, LocalFuture};
-use storage::log::{Log, ReadEstimate, ReadOutcome, ReadRequest, Slices};
+use storage::log::{Batches, Log, Pieces, ReadEstimate, ReadOutcome, ReadRequest, Slices};
 use storage::read_gate::Claim;
 use storage::segment::aborted_index;
 
@@ -52,11 +50,8 @@ pub(crate) enum Reader {
     Follower,
 }
 
-/// The result of a read. A future is allocated only if the read needs the disk or the log is not open yet.
-pub(crate) enum ReadResult {
-    Now(FetchedData),
-    Later(LocalFuture<'static, FetchedData>),
-}
+/// A read that needs the disk, or whose log is not open yet.
+pub(crate) type Reading = LocalFuture<'static, FetchedData>;
 
 /// The result of a fetch for one partition.
 #[derive(Clone, Debug)]
@@ -72,7 +67,7 @@ pub(crate) struct FetchedData {
     pub(crate) preferred_replica: i32,
     /// The aborted transactions that overlap the records; only for `read_committed`.
     pub(crate) aborted: Option<Vec<AbortedTransaction>>,
-    pub(crate) parts: Vec<Bytes>,
+    pub(crate) parts: Pieces,
     pub(crate) bytes: usize,
     /// The offset after the records.
     pub(crate) next_offset: Option<i64>,
@@ -124,7 +119,7 @@ impl FetchedData {
             diverging: None,
             preferred_replica: -1,
             aborted: None,
-            parts: Vec::new(),
+            parts: Pieces::new(),
             bytes: 0,
             next_offset: None,
             is_limited: false,
@@ -141,15 +136,11 @@ impl FetchedData {
     }
 
     #[inline]
-    fn without_records(partition: &Partition, log: &Log) -> Self {
-        let high_watermark = partition.high_watermark(log);
-        Self {
-            high_watermark,
-            last_stable_offset: log.last_stable_offset(high_watermark),
-            log_start_offset: log.start_offset(),
-            end_offset: partition.readable_end(log, Reader::Follower),
-            ..Self::from_error(ErrorCode::NONE)
-        }
+    fn set_offsets(&mut self, partition: &Partition, log: &Log) {
+        self.high_watermark = partition.high_watermark(log);
+        self.last_stable_offset = log.last_stable_offset(self.high_watermark);
+        self.log_start_offset = log.start_offset();
+        self.end_offset = partition.readable_end(log, Reader::Follower);
     }
 
     /// Whether this result completes a waiting fetch even without records.
@@ -158,18 +149,13 @@ impl FetchedData {
     }
 
     #[inline]
-    fn with_records(self, slices: Slices, aborted: Option<Vec<AbortedTransaction>>, range: Range) -> Self {
+    fn set_records(&mut self, batches: Batches, range: Range) {
         // An empty result counts as limited only if other partitions left too small a share for one batch.
-        let had_share = slices.bytes > 0 || (!range.first && range.bytes_max > Some(0));
-        let is_limited = slices.next_offset < range.end && range.offset < range.end && had_share;
-        Self {
-            is_limited,
-            parts: slices.parts,
-            bytes: slices.bytes,
-            next_offset: Some(slices.next_offset),
-            aborted,
-            ..self
-        }
+        let had_share = batches.bytes > 0 || (!range.first && range.bytes_max > Some(0));
+        self.is_limited = batches.next_offset < range.end && range.offset < range.end && had_share;
+        self.parts = batches.parts;
+        self.bytes = batches.bytes;
+        self.next_offset = Some(batches.next_offset);
     }
 
     /// The offset up to which this fetch may read.
@@ -188,7 +174,7 @@ impl Partition {
     pub(crate) fn readable_end(&self, log: &Log, reader: Reader) -> i64 {
         match reader {
             // A fenced log has dropped its pending batches.
-            Reader::Follower if log.fenced().is_some() => log.acknowledged_offset(),
+            Reader::Follower if log.is_fenced() => log.acknowledged_offset(),
             Reader::Follower => log.end_offset(),
             Reader::Consumer { committed: false } => self.high_watermark(log),
             Reader::Consumer { committed: true } => log.last_stable_offset(self.high_watermark(log)),
@@ -210,106 +196,124 @@ impl Partition {
         self.log().map_or(bytes_max, |log| log.bytes_from(offset, bytes_max))
     }
 
-    /// Reads complete batches. If `first` is set, the first batch is returned regardless of its size.
-    /// `bytes_max` is `None` if the request's limit is invalid, which fails the read if there are records.
-    pub(crate) fn read(
+    /// Reads complete batches into `fetched`, which has none, unless it returns a future. If `first` is set, the
+    /// first batch is returned regardless of its size. `bytes_max` is `None` if the request's limit is invalid,
+    /// which fails the read if there are records.
+    pub(super) fn read(
         self: &Rc<Self>,
-        fetch: PartitionFetch,
+        fetch: &PartitionFetch,
         bytes_max: Option<usize>,
         first: bool,
-    ) -> ReadResult {
+        fetched: &mut FetchedData,
+    ) -> Option<Reading> {
         let Some(log) = self.log() else {
-            return ReadResult::Later(self.clone().open_and_read(fetch, bytes_max, first));
+            return Some(self.clone().open_and_read(*fetch, bytes_max, first));
         };
-        let fetched = self.check_read(&log, fetch).unwrap_or_else(FetchedData::from_error);
-        if fetched.is_urgent() {
-            return ReadResult::Now(fetched);
-        }
-        let end = if fetch.is_throttled { fetch.offset } else { fetched.end_for(&fetch) };
-        let range = Range { offset: fetch.offset, end, bytes_max, first };
-        if log.is_remote(range.offset) && range.offset < end && bytes_max.is_some_and(|it| it > 0 || first) {
-            return self.read_remote(log, fetch, range, fetched);
-        }
-        self.read_local(log, fetch, range, fetched)
+        let started = self.check_read(&log, fetch, fetched).and_then(|()| {
+            let end = if fetch.is_throttled { fetch.offset } else { fetched.end_for(fetch) };
+            let range = Range { offset: fetch.offset, end, bytes_max, first };
+            if fetched.is_urgent() {
+                Ok(None)
+            } else if log.is_remote(range.offset)
+                && range.offset < end
+                && bytes_max.is_some_and(|it| it > 0 || first)
+            {
+                self.read_remote(&log, fetch, range, fetched)
+            } else {
+                self.read_local(&log, fetch, range, fetched)
+            }
+        });
+        started.inspect_err(|error| *fetched = FetchedData::from_error(*error)).ok()?
     }
 
     fn read_remote(
         self: &Rc<Self>,
-        log: Rc<Log>,
-        fetch: PartitionFetch,
+        log: &Rc<Log>,
+        fetch: &PartitionFetch,
         range: Range,
-        fetched: FetchedData,
-    ) -> ReadResult {
+        fetched: &mut FetchedData,
+    ) -> Result<Option<Reading>, ErrorCode> {
         let bytes_max = range.bytes_max.unwrap_or(0);
-        ReadResult::Now(match self.poll_source(&log, range.offset, bytes_max, fetch.committed) {
+        match self.poll_source(log, range.offset, bytes_max, fetch.committed)? {
             Poll::Pending => {
-                FetchedData { is_downloading: true, aborted: fetch.committed.then(Vec::new), ..fetched }
+                fetched.is_downloading = true;
+                fetched.aborted = fetch.committed.then(Vec::new);
             }
-            Poll::Ready(Err(error)) => FetchedData::from_error(error),
-            Poll::Ready(Ok(Source::Local(offset))) => {
+            Poll::Ready(Source::Local(offset)) => {
                 return self.read_local(log, fetch, Range { offset, ..range }, fetched);
             }
-            Poll::Ready(Ok(Source::Remote(batches))) => {
-                let mut slices = batches.read(range.offset, bytes_max, range.end, range.first);
-                self.charge_records(&mut slices.parts, fetch.claim);
-                if let Some(later) = behind_gaps(fetch, &slices, range) {
-                    return self.read(later, range.bytes_max, range.first);
+            Poll::Ready(Source::Remote(remote)) => {
+                let batches =
+                    self.charged(remote.read(range.offset, bytes_max, range.end, range.first), fetch.claim);
+                if let Some(later) = behind_gaps(fetch, &batches, range) {
+                    return Ok(self.read(&later, range.bytes_max, range.first, fetched));
                 }
-                let aborted = batches.aborted_in(range.offset..slices.next_offset).map(for_consumer);
-                fetched.with_records(slices, fetch.committed.then(|| aborted.collect()), range)
+                let aborted = remote.aborted_in(range.offset..batches.next_offset).map(for_consumer);
+                fetched.aborted = fetch.committed.then(|| aborted.collect());
+                fetched.set_records(batches, range);
             }
-        })
+        }
+        Ok(None)
     }
 
     fn read_local(
         self: &Rc<Self>,
-        log: Rc<Log>,
-        fetch: PartitionFetch,
+        log: &Rc<Log>,
+        fetch: &PartitionFetch,
         range: Range,
-        fetched: FetchedData,
-    ) -> ReadResult {
-        let may_defer = fetch.may_defer && (log.start_offset()..range.end).contains(&range.offset);
-        let mut reading = if !may_defer || range.bytes_max.is_none() {
-            read_log(&log, range, fetch)
-        } else if let Some(slices) = read_recent(&log, range, fetch) {
-            Ok(ReadOutcome::Now(Ok(slices)))
-        } else {
-            let (deferred, aborted) = (Some(log.estimate_read(range.offset)), fetch.committed.then(Vec::new));
-            return ReadResult::Now(FetchedData { deferred, aborted, ..fetched });
+        fetched: &mut FetchedData,
+    ) -> Result<Option<Reading>, ErrorCode> {
+        let finish = |reading, fetched: &FetchedData| -> Reading {
+            Box::pin(self.clone().finish_read(log.clone(), reading, *fetch, range, fetched.clone()))
         };
-        if let Ok(ReadOutcome::Now(Ok(slices))) = &reading
-            && let Some(later) = behind_gaps(fetch, slices, range)
-        {
-            return self.read(later, range.bytes_max, range.first);
+        let may_defer = fetch.may_defer && (log.start_offset()..range.end).contains(&range.offset);
+        let mut batches = if !may_defer || range.bytes_max.is_none() {
+            match read_log(log, range, fetch)? {
+                ReadOutcome::Now(Ok(slices)) => slices.into(),
+                reading => return Ok(Some(finish(reading, fetched))),
+            }
+        } else if let Some(batches) = read_recent(log, range, fetch) {
+            batches
+        } else {
+            fetched.deferred = Some(log.estimate_read(range.offset));
+            fetched.aborted = fetch.committed.then(Vec::new);
+            return Ok(None);
+        };
+        if let Some(later) = behind_gaps(fetch, &batches, range) {
+            return Ok(self.read(&later, range.bytes_max, range.first, fetched));
         }
-        if let Ok(ReadOutcome::Now(Ok(slices))) = &mut reading
-            && slices.bytes > SHORT_READ_BYTES
+        if batches.bytes > SHORT_READ_BYTES
             && fetch.follower.is_none()
-            && slices.first_offset >= log.durable_offset()
+            && batches.first_offset >= log.durable_offset()
         {
-            self.charge_records(&mut slices.parts, fetch.claim);
+            batches = self.charged(batches.into(), fetch.claim);
         }
-        match reading {
-            Err(error) => ReadResult::Now(FetchedData::from_error(error)),
-            Ok(ReadOutcome::Now(Ok(slices))) if !fetch.committed || slices.bytes == 0 => {
-                ReadResult::Now(fetched.with_records(slices, fetch.committed.then(Vec::new), range))
+        if fetch.committed {
+            if batches.bytes > 0 {
+                return Ok(Some(finish(ReadOutcome::Now(Ok(batches.into())), fetched)));
             }
-            Ok(reading) => {
-                ReadResult::Later(Box::pin(self.clone().finish_read(log, reading, fetch, range, fetched)))
-            }
+            fetched.aborted = Some(Vec::new());
         }
+        fetched.set_records(batches, range);
+        Ok(None)
     }
 
-    pub(super) fn open_and_read(
+    fn charged(&self, mut slices: Slices, claim: Claim) -> Batches {
+        self.charge_records(&mut slices.parts, claim);
+        slices.into()
+    }
+
+    pub(crate) fn open_and_read(
         self: Rc<Self>,
         fetch: PartitionFetch,
         bytes_max: Option<usize>,
         first: bool,
-    ) -> LocalFuture<'static, FetchedData> {
+    ) -> Reading {
         Box::pin(async move {
-            match self.opened().await.map(|_| self.read(fetch, bytes_max, first)) {
-                Ok(ReadResult::Now(fetched)) => fetched,
-                Ok(ReadResult::Later(reading)) => reading.await,
+            let mut fetched = FetchedData::from_error(ErrorCode::NONE);
+            match self.opened().await.map(|_| self.read(&fetch, bytes_max, first, &mut fetched)) {
+                Ok(None) => fetched,
+                Ok(Some(reading)) => reading.await,
                 Err(error) => self
                     .moved_to()
                     .map_or_else(|| FetchedData::from_error(error_code(&error)), FetchedData::moved),
@@ -317,20 +321,27 @@ impl Partition {
         })
     }
 
-    /// Validates the fetch and builds its result without the records.
-    fn check_read(self: &Rc<Self>, log: &Log, fetch: PartitionFetch) -> Result<FetchedData, ErrorCode> {
+    /// Validates the fetch and fills in its result without the records.
+    fn check_read(
+        self: &Rc<Self>,
+        log: &Log,
+        fetch: &PartitionFetch,
+        fetched: &mut FetchedData,
+    ) -> Result<(), ErrorCode> {
         self.check_leader_epoch(fetch.leader_epoch)?;
         if self.may_lack_gap_at(log, fetch.offset) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         if fetch.last_fetched_epoch >= 0
-            && let diverging @ Some(_) = diverging(log, fetch)?
+            && let diverging @ Some(_) = diverging(log, *fetch)?
         {
-            return Ok(FetchedData { diverging, ..FetchedData::without_records(self, log) });
+            fetched.diverging = diverging;
+            fetched.set_offsets(self, log);
+            return Ok(());
         }
         // Order: check divergence first, because a diverged follower's offset proves nothing.
-        if let Some(fetched) = fetch.follower
-            && let Err(error) = self.record_follower_fetch(log, fetched, fetch.offset)
+        if let Some(position) = fetch.follower
+            && let Err(error) = self.record_follower_fetch(log, position, fetch.offset)
         {
             // Kafka: a broker that is not a replica may have newer metadata than the leader, unless it sent
             // no epoch.
@@ -339,14 +350,12 @@ impl Partition {
         }
         if fetch.follower.is_some() && log.is_remote(fetch.offset) {
             // Kafka: its followers take the log start offset from this response.
-            let error = ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE;
-            return Ok(FetchedData { error, ..FetchedData::without_records(self, log) });
+            fetched.error = ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE;
+        } else if fetch.nearer_replica >= 0 && self.has_follower_at(fetch.nearer_replica, fetch.offset) {
+            fetched.preferred_replica = fetch.nearer_replica;
         }
-        let is_nearer = fetch.nearer_replica >= 0 && self.has_follower_at(fetch.nearer_replica, fetch.offset);
-        Ok(FetchedData {
-            preferred_replica: if is_nearer { fetch.nearer_replica } else { -1 },
-            ..FetchedData::without_records(self, log)
-        })
+        fetched.set_offsets(self, log);
+        Ok(())
     }
 
     async fn finish_read(
@@ -355,7 +364,7 @@ impl Partition {
         reading: ReadOutcome,
         fetch: PartitionFetch,
         range: Range,
-        fetched: FetchedData,
+        mut fetched: FetchedData,
     ) -> FetchedData {
         let read = async {
             let slices = match reading {
@@ -369,16 +378,19 @@ impl Partition {
             };
             let aborted =
                 if fetch.committed { Some(aborted_in(&log, range.offset, &slices).await?) } else { None };
-            Ok::<_, Error>((slices, aborted))
+            Ok::<_, Error>((Batches::from(slices), aborted))
         };
         let fetched = match read.await {
             // Local retention has deleted the segment meanwhile, and with it the aborted transaction index.
             _ if log.is_remote(range.offset) => {
                 return self.open_and_read(fetch, range.bytes_max, range.first).await;
             }
-            Ok((slices, aborted)) => match behind_gaps(fetch, &slices, range) {
+            Ok((batches, aborted)) => match behind_gaps(&fetch, &batches, range) {
                 Some(later) => self.clone().open_and_read(later, range.bytes_max, range.first).await,
-                None => fetched.with_records(slices, aborted, range),
+                None => {
+                    fetched.set_records(batches, range);
+                    FetchedData { aborted, ..fetched }
+                }
             },
             Err(error) if error.is_refusal() => fetched.refused(&fetch),
             Err(error) => FetchedData::from_error(self.handle_read_error(&log, &error).await),
@@ -434,13 +446,13 @@ impl Partition {
 
 /// The fetch to serve instead, if a consumer would get only gaps although records follow. KafkaJS does not
 /// advance past an empty batch.
-fn behind_gaps(fetch: PartitionFetch, slices: &Slices, range: Range) -> Option<PartitionFetch> {
-    let later = PartitionFetch { offset: slices.next_offset, last_fetched_epoch: -1, ..fetch };
-    (fetch.follower.is_none() && later.offset < range.end && has_only_gaps(slices)).then_some(later)
+fn behind_gaps(fetch: &PartitionFetch, batches: &Batches, range: Range) -> Option<PartitionFetch> {
+    let later = PartitionFetch { offset: batches.next_offset, last_fetched_epoch: -1, ..*fetch };
+    (fetch.follower.is_none() && later.offset < range.end && has_only_gaps(batches)).then_some(later)
 }
 
 /// `None` if the records are not recent, or no bytes are left for them.
-fn read_recent(log: &Log, range: Range, fetch: PartitionFetch) -> Option<Slices> {
+fn read_recent(log: &Log, range: Range, fetch: &PartitionFetch) -> Option<Batches> {
     let bytes_max = range.bytes_max.filter(|it| *it > 0 || range.first)?;
     match fetch.follower {
         Some(_) => log.read_recent_for_follower(range.request(bytes_max, fetch.claim)),
@@ -448,7 +460,7 @@ fn read_recent(log: &Log, range: Range, fetch: PartitionFetch) -> Option<Slices>
     }
 }
 
-fn read_log(log: &Rc<Log>, range: Range, fetch: PartitionFetch) -> Result<ReadOutcome, ErrorCode> {
+fn read_log(log: &Rc<Log>, range: Range, fetch: &PartitionFetch) -> Result<ReadOutcome, ErrorCode> {
     let Range { offset, end, bytes_max, first } = range;
     if offset < log.start_offset() || offset > log.end_offset() {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
@@ -484,45 +496,6 @@ async fn aborted_in(log: &Rc<Log>, offset: i64, slices: &Slices) -> Result<Vec<A
 
 fn for_consumer(aborted: &aborted_index::AbortedTransaction) -> AbortedTransaction {
     AbortedTransaction { producer_id: aborted.producer_id, first_offset: aborted.first_offset }
-}
-
-/// Truncates `parts` to the leading complete batches that fit in `bytes_max`, and returns their size.
-pub(crate) fn truncate_to_batches(parts: &mut Vec<Bytes>, bytes_max: usize) -> usize {
-    // `part` is the first one that reaches beyond `kept`, and `skipped` the bytes before it.
-    let (mut kept, mut part, mut skipped) = (0, 0, 0);
-    while let Some(bytes) =
-        batch_bytes(&parts[part..], kept - skipped).filter(|bytes| kept + bytes <= bytes_max)
-    {
-        kept += bytes;
-        while let Some(next) = parts.get(part).filter(|next| skipped + next.len() <= kept) {
-            (part, skipped) = (part + 1, skipped + next.len());
-        }
-    }
-    let mut left = kept;
-    for part in parts.iter_mut() {
-        part.truncate(left);
-        left -= part.len();
-    }
-    parts.retain(|part| !part.is_empty());
-    kept
-}
-
-/// The length of the batch at byte position `at`. A part may end anywhere, even inside the batch header.
-fn batch_bytes(parts: &[Bytes], at: usize) -> Option<usize> {
-    let mut left = at;
-    let mut head = [0; LENGTH_OVERHEAD_BYTES];
-    let mut filled = 0;
-    for part in parts {
-        let rest = part.get(left..).unwrap_or_default();
-        left = left.saturating_sub(part.len());
-        let taken = rest.len().min(head.len() - filled);
-        head[filled..filled + taken].copy_from_slice(&rest[..taken]);
-        filled += taken;
-        if filled == head.len() {
-            return declared_len(&head);
-        }
-    }
-    None
 }
 
 /// Kafka: the logs diverge if the caller's last epoch ends here before its fetch offset (KIP-595).
@@ -578,28 +551,5 @@ mod tests {
         assert_eq!((fetched.epoch, fetched.end_offset), (3, 2));
         let below = diverging(&log, PartitionFetch { offset: 0, ..fetch });
         assert_eq!(below.map(drop), Err(ErrorCode::OFFSET_OUT_OF_RANGE));
-    }
-
-    #[test]
-    fn complete_batches_are_kept_wherever_the_parts_end() {
-        let batch = |bytes: usize| {
-            let mut raw = vec![7; bytes];
-            raw[8..12].copy_from_slice(&((bytes - 12) as u32).to_be_bytes());
-            raw
-        };
-        let all = [batch(70), batch(90), batch(61)].concat();
-        for step in [1, 10, 75, 221, 500] {
-            for (bytes_max, kept) in
-                [(0, 0), (69, 0), (70, 70), (159, 70), (160, 160), (220, 160), (221, 221)]
-            {
-                let mut parts: Vec<_> = all.chunks(step).map(Bytes::copy_from_slice).collect();
-                assert_eq!(
-                    truncate_to_batches(&mut parts, bytes_max),
-                    kept,
-                    "{bytes_max} bytes of parts of {step}"
-                );
-                assert_eq!(parts.concat(), all[..kept]);
-            }
-        }
     }
 }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use reactor::timeout::with_deadline;
+use storage::log::Pieces;
 use storage::read_gate::{Claim, Wait};
 
 use super::Partition;
-use super::read::{FetchedData, PartitionFetch, ReadResult};
+use super::read::{FetchedData, PartitionFetch, Reading};
 use crate::memory::{Lane, Need, SHORT_READ_BYTES};
 
 impl Partition {
@@ -16,16 +17,27 @@ impl Partition {
     /// written. Once they have overdrawn their lane, large batches take turns.
     pub(crate) fn read_within_memory(
         self: &Rc<Self>,
+        fetch: &PartitionFetch,
+        bytes_max: Option<usize>,
+        first: bool,
+        fetched: &mut FetchedData,
+    ) -> Option<Reading> {
+        if self.is_overdrawn(fetch.claim) {
+            return Some(self.read_in_turn(*fetch, bytes_max, first));
+        }
+        self.read(fetch, bytes_max, first, fetched)
+    }
+
+    #[cold]
+    fn read_in_turn(
+        self: &Rc<Self>,
         fetch: PartitionFetch,
         bytes_max: Option<usize>,
         first: bool,
-    ) -> ReadResult {
-        if !self.is_overdrawn(fetch.claim) {
-            return self.read(fetch, bytes_max, first);
-        }
+    ) -> Reading {
         let partition = self.clone();
         let bytes_max = bytes_max.min(Some(SHORT_READ_BYTES));
-        ReadResult::Later(Box::pin(async move {
+        Box::pin(async move {
             let fetched = partition.clone().open_and_read(fetch, bytes_max, first).await;
             let bytes = fetched.bytes;
             if bytes <= SHORT_READ_BYTES || !partition.is_overdrawn(fetch.claim) {
@@ -37,7 +49,7 @@ impl Partition {
                 true => partition.open_and_read(fetch, bytes_max, first).await,
                 false => refused,
             }
-        }))
+        })
     }
 
     pub(crate) fn is_overdrawn(&self, claim: Claim) -> bool {
@@ -66,7 +78,7 @@ impl FetchedData {
         Self {
             is_refused: true,
             is_limited: true,
-            parts: Vec::new(),
+            parts: Pieces::new(),
             bytes: 0,
             next_offset: None,
             aborted,

@@ -81,9 +81,11 @@ impl ReadyList {
         );
     }
 
-    /// Moves the ready slots to the end of `slots`, and resets the count and the threshold.
-    pub(crate) fn drain_into(&self, slots: &mut Vec<u32>) {
-        slots.append(&mut self.slots.borrow_mut());
+    /// Removes the ready slots, and resets the count and the threshold.
+    pub(crate) fn drain(&self, visit: impl FnMut(u32)) {
+        let mut slots = self.slots.borrow_mut();
+        slots.iter().copied().for_each(visit);
+        slots.clear();
         self.counted_bytes.set(0);
         self.threshold_bytes.set(0);
         self.needs_visit.set(false);

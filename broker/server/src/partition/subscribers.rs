@@ -184,8 +184,8 @@ impl Partition {
         let before = self.subscribers.offsets.replace(now);
         if before != now {
             let [start_offset, high_watermark, last_stable_offset] = now.reported;
-            let growth = Growth { high_watermark, last_stable_offset, measured: Default::default() };
-            let growth = (start_offset == before.reported[0]).then_some(growth);
+            let mut growth = Growth { high_watermark, last_stable_offset, measured: Default::default() };
+            let growth = (start_offset == before.reported[0]).then_some(&mut growth);
             self.notify(before.reported != now.reported || before.share_end != now.share_end, growth);
         }
     }
@@ -222,7 +222,7 @@ impl Partition {
         })
     }
 
-    fn notify(&self, includes_consumers: bool, mut growth: Option<Growth>) {
+    fn notify(&self, includes_consumers: bool, mut growth: Option<&mut Growth>) {
         for subscriber in
             self.subscribers.list.borrow().iter().filter(|it| includes_consumers || it.is_follower)
         {

@@ -43,13 +43,13 @@ pub(super) struct Appends {
     acks_all: bool,
 }
 
-impl Reusable for Appends {
+impl Reusable for Box<Appends> {
     fn clear(&mut self) {
         self.waits.clear();
     }
 
     fn memory_bytes(&self) -> usize {
-        self.waits.memory_bytes()
+        size_of::<Appends>() + self.waits.memory_bytes()
     }
 }
 

@@ -21,7 +21,7 @@ const IDLE_MAX: usize = 256;
 #[derive(Default)]
 pub(super) struct Responders {
     idle: RefCell<Vec<Rc<Responder>>>,
-    spare_appends: Spares<Appends>,
+    spare_appends: Spares<Box<Appends>>,
 }
 
 #[derive(Default)]
@@ -35,7 +35,7 @@ struct Responder {
 struct Work {
     service: Rc<ProduceService>,
     batch: Box<Batch>,
-    appends: Appends,
+    appends: Box<Appends>,
 }
 
 /// Appends a batch from another core, and hands it to a responder.

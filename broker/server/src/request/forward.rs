@@ -61,7 +61,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
                 count_errors(&forwarded.request.header, &response);
                 let length = i32::try_from(response.len()).expect("a response under 2 GiB");
                 let parts = vec![Bytes::copy_from_slice(&length.to_be_bytes()), response];
-                Reply::Now(Response { parts })
+                Reply::Now(Response::from_parts(parts))
             }
             // Kafka: close the connection, so that the client reconnects and renegotiates versions.
             Err(ErrorCode::UNSUPPORTED_VERSION) => Reply::Close(CloseReason::UnsupportedVersion),

@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use bytes::{Bytes, BytesMut};
 use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -12,31 +11,6 @@ use crate::connections::Caller;
 use crate::context::CoreContext;
 use crate::metrics::topics::TopicCounters;
 use crate::placement::PartitionId;
-
-/// A response with at most this many slices is sent without coalescing.
-const SLICES_MAX: usize = 32;
-/// Copying a slice smaller than this is cheaper than its share of a system call.
-const SLICE_BYTES_MIN: usize = 2 << 10;
-
-/// Joins each run of small slices, such as partition headers and small batches from a log's tail.
-pub(crate) fn coalesce(parts: Vec<Bytes>) -> Vec<Bytes> {
-    if parts.len() <= SLICES_MAX {
-        return parts;
-    }
-    let is_small = |part: &Bytes| part.len() < SLICE_BYTES_MIN;
-    let mut run = BytesMut::with_capacity(parts.iter().filter(|part| is_small(part)).map(Bytes::len).sum());
-    let mut joined = Vec::new();
-    for part in parts {
-        if is_small(&part) {
-            run.extend_from_slice(&part);
-            continue;
-        }
-        joined.extend((!run.is_empty()).then(|| run.split().freeze()));
-        joined.push(part);
-    }
-    joined.extend((!run.is_empty()).then(|| run.freeze()));
-    joined
-}
 
 /// Counts the bytes and records of a consumer's response by topic and partition. The owning cores cannot,
 /// because not all that they read is sent.
@@ -73,19 +47,4 @@ pub(crate) fn endpoint<'a>(image: &'a Image, caller: &Caller, id: i32) -> Option
         port: endpoint.port.into(),
         rack: broker.rack.as_deref(),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn small_slices_are_joined_and_large_ones_are_not_copied() {
-        let large = Bytes::from(vec![255; SLICE_BYTES_MIN]);
-        let mut parts: Vec<_> = (0..200).map(|byte| Bytes::from(vec![byte; 100])).collect();
-        parts.insert(150, large.clone());
-        let joined = coalesce(parts.clone());
-        assert_eq!((joined.len(), joined[1].as_ptr()), (3, large.as_ptr()));
-        assert_eq!(joined.concat(), parts.concat());
-    }
 }

@@ -177,7 +177,6 @@ impl Delivery {
 
     /// Reacts to changes of the log and to the passing of time, until the instance is closed.
     pub(super) async fn watch(self: &Rc<Self>) {
-        let mut slots = Vec::new();
         while !self.context.core.is_closing() {
             self.react();
             if self.is_idle() {
@@ -191,8 +190,7 @@ impl Delivery {
             let following = async {
                 loop {
                     poll_fn(|context| self.log_changes.poll_ready(context)).await;
-                    self.log_changes.drain_into(&mut slots);
-                    slots.clear();
+                    self.log_changes.drain(|_| {});
                     self.waiters.borrow_mut().end_download_waits();
                     self.react();
                 }

@@ -5,13 +5,14 @@ use std::rc::Rc;
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use reactor::timeout::with_deadline;
+use storage::buffer::Piece;
 use storage::log::Log;
 use storage::read_gate::Claim;
 
 use crate::context::CoreContext;
 use crate::partition::append::append_error_code;
 use crate::partition::partitions::Partitions;
-use crate::partition::read::{PartitionFetch, ReadResult};
+use crate::partition::read::PartitionFetch;
 use crate::partition::{Partition, error_code};
 use crate::placement::PartitionId;
 
@@ -75,13 +76,10 @@ impl LocalLog {
             nearer_replica: -1,
         };
         self.on_owner(leader, async move |partition, _| {
-            let fetched = match partition.read(fetch, Some(FETCH_BYTES), true) {
-                ReadResult::Now(fetched) => fetched,
-                ReadResult::Later(reading) => reading.await,
-            };
+            let fetched = partition.clone().open_and_read(fetch, Some(FETCH_BYTES), true).await;
             match fetched.error {
                 ErrorCode::NONE if fetched.diverging.is_some() => Err(ErrorCode::OFFSET_OUT_OF_RANGE),
-                ErrorCode::NONE => Ok(fetched.parts),
+                ErrorCode::NONE => Ok(fetched.parts.into_iter().map(Piece::into_bytes).collect()),
                 error => Err(error),
             }
         })

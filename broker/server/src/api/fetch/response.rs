@@ -1,6 +1,5 @@
 //! Writes Fetch responses.
 
-use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::pipelining::PipelineStatus;
 use protocol::fetch::{EpochEndOffset, FetchPartitionResponse, FetchRequestView};
@@ -10,7 +9,7 @@ use crate::connections::Caller;
 use crate::fetch::partitions::CachedPartitions;
 use crate::partition::batch_headers::count_records;
 use crate::partition::read::FetchedData;
-use crate::request::records::{self, coalesce, endpoint, is_leadership_error};
+use crate::request::records::{self, endpoint, is_leadership_error};
 use crate::request::response::Response;
 use crate::request::{Header, Reply};
 use crate::shard::Shard;
@@ -29,7 +28,7 @@ pub(super) fn empty(
     let written = writer
         .begin(header.version, header.correlation_id, throttle_time_ms, error, session_id, 0)
         .and_then(|()| writer.finish(&[], &mut parts));
-    written.map_or_else(|error| header.encoding_failed(&error), |()| Reply::Now(Response { parts }))
+    written.map_or_else(|error| header.encoding_failed(&error), |()| Reply::Now(Response::from_parts(parts)))
 }
 
 /// The response to an invalid request: a top-level error and, before version 13, the same error for each
@@ -53,7 +52,8 @@ pub(super) fn invalid_request(shard: &Shard, header: &Header, request: &FetchReq
         writer.finish(&[], &mut parts)?;
         Ok(parts)
     };
-    write().map_or_else(|error| header.encoding_failed(&error), |parts| Reply::Now(Response { parts }))
+    write()
+        .map_or_else(|error| header.encoding_failed(&error), |parts| Reply::Now(Response::from_parts(parts)))
 }
 
 /// A response with the partitions' data. If `caller` is set, it includes the endpoints of other brokers that
@@ -68,7 +68,7 @@ pub(super) fn partitions(
 ) -> Reply {
     shard.context.metrics.fetched_bytes.add(members.bytes() as u64);
     match write(shard, caller, header, session_id, members, pipeline) {
-        Ok(parts) => Reply::Now(Response { parts: coalesce(parts) }),
+        Ok(response) => Reply::Now(response),
         Err(error) => header.encoding_failed(&error),
     }
 }
@@ -85,10 +85,11 @@ fn write(
     session_id: i32,
     members: &mut CachedPartitions,
     pipeline: Option<&PipelineStatus>,
-) -> Result<Vec<Bytes>, EncodeError> {
+) -> Result<Response, EncodeError> {
     let (mut writer, image) = (shard.fetch.writer.borrow_mut(), shard.context.image.borrow());
     let topics = members.topic_runs();
     writer.begin(header.version, header.correlation_id, 0, ErrorCode::NONE, session_id, topics)?;
+    let mut response = Response::empty();
     let mut nodes = Vec::new();
     let mut first = 0;
     for _ in 0..topics {
@@ -105,23 +106,22 @@ fn write(
             if let (Some(leader), Some(caller)) = (leader, caller) {
                 nodes.extend(endpoint(&image, caller, leader.leader_id));
             }
-            let parts = std::mem::take(&mut fetched.parts);
             let partition = FetchPartitionResponse {
                 current_leader: leader,
                 ..partition_response(key.partition, fetched)
             };
-            writer.partition(&partition, parts)?;
+            let position = writer.partition_framing(&partition, fetched.bytes)?;
+            for piece in std::mem::take(&mut fetched.parts) {
+                response.insert(position, piece);
+            }
         }
         first = run.end;
     }
     nodes.sort_unstable_by_key(|node| node.node_id);
     nodes.dedup_by_key(|node| node.node_id);
-    let mut parts = Response::empty().parts;
-    match pipeline {
-        Some(status) => writer.finish_pipelined(status, &mut parts)?,
-        None => writer.finish(&nodes, &mut parts)?,
-    }
-    Ok(parts)
+    response.set_framing(writer.finish_framing(&nodes, pipeline)?);
+    response.coalesce();
+    Ok(response)
 }
 
 /// The first version that reports the current leader (KIP-951).

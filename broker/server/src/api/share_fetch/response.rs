@@ -10,7 +10,7 @@ use protocol::messages::ShareFetchResponse;
 use protocol::primitives::{EncodeError, Writer};
 
 use crate::placement::PartitionId;
-use crate::request::records::{coalesce, count_traffic, endpoint};
+use crate::request::records::{count_traffic, endpoint};
 use crate::request::response::Response;
 use crate::request::share_session::{SessionRequest, error_message};
 use crate::request::{Header, Reply};
@@ -52,7 +52,7 @@ pub(super) fn partitions(request: &SessionRequest, partitions: PartitionResponse
     let sent = partitions.iter().map(|(id, it)| (*id, it.records.bytes(), it.records.count().unsigned_abs()));
     count_traffic(context, sent.filter(|(_, bytes, _)| *bytes > 0));
     match write(request, &partitions) {
-        Ok(parts) => Reply::Now(Response { parts: coalesce(parts) }),
+        Ok(parts) => Reply::Now(Response::from_parts(parts)),
         Err(error) => header.encoding_failed(&error),
     }
 }

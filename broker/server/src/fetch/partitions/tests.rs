@@ -60,7 +60,7 @@ fn found(high_watermark: i64, bytes: usize) -> FetchedData {
 fn session() -> CachedPartitions {
     let mut partitions = CachedPartitions::default();
     assert_eq!(request(&mut partitions, true, &[(0, 0), (1, 0), (2, 0)], &[]), [0, 1, 2]);
-    partitions.record(vec![(0, found(0, 1)), (1, found(0, 0)), (2, found(0, 0))]);
+    partitions.record(&mut [(0, found(0, 1)), (1, found(0, 0)), (2, found(0, 0))]);
     partitions.start_session();
     partitions.end_fetch(true);
     sent(&mut partitions);
@@ -68,8 +68,11 @@ fn session() -> CachedPartitions {
 }
 
 /// Returns the partitions and errors of the incremental response to these results.
-fn respond(partitions: &mut CachedPartitions, results: Vec<(Slot, FetchedData)>) -> Vec<(i32, ErrorCode)> {
-    partitions.record(results);
+fn respond(
+    partitions: &mut CachedPartitions,
+    mut results: Vec<(Slot, FetchedData)>,
+) -> Vec<(i32, ErrorCode)> {
+    partitions.record(&mut results);
     partitions.select_incremental();
     let count = partitions.response.len();
     let entry = |at| {
@@ -117,7 +120,7 @@ fn a_topic_deleted_under_a_session_is_unknown_by_name() {
 #[test]
 fn results_omitted_by_throttling_are_in_the_next_response() {
     let mut partitions = session();
-    partitions.record(vec![(2, found(4, 0))]);
+    partitions.record(&mut [(2, found(4, 0))]);
     partitions.end_fetch(false);
     assert_eq!(respond(&mut partitions, Vec::new()), [(2, ErrorCode::NONE)]);
 }
@@ -133,9 +136,9 @@ fn only_new_partitions_are_resolved_and_only_changes_are_sent() {
 /// A session whose watch has advanced partition 1 from offset 0 to 4, in a fetch that has not ended.
 fn advanced_session() -> CachedPartitions {
     let mut partitions = session();
-    let results = vec![(1, found(4, 10))];
+    let mut results = [(1, found(4, 10))];
     partitions.record_advance(0, &results);
-    partitions.record(results);
+    partitions.record(&mut results);
     partitions
 }
 
@@ -182,7 +185,7 @@ fn a_full_request_is_compared_with_the_last_one() {
 fn records_that_find_the_response_full_make_it_limited() {
     let mut partitions = session();
     let deferred = Some(storage::log::ReadEstimate { bytes_min: 1, bytes_max: 50 });
-    partitions.record(vec![(0, found(1, 100)), (1, FetchedData { deferred, ..found(1, 0) })]);
+    partitions.record(&mut [(0, found(1, 100)), (1, FetchedData { deferred, ..found(1, 0) })]);
     assert!(!partitions.plan_loads(100, 0));
     partitions.trim_to(100);
     assert!(partitions.is_limited());

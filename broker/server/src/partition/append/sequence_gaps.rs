@@ -156,9 +156,6 @@ impl RefusedBatches {
     #[inline]
     pub(crate) fn awaited(&self, attempt: Attempt, producers: &Producers) -> Option<BatchId> {
         let tables = self.0.borrow();
-        if tables.oldest.is_empty() && tables.windows.is_empty() && attempt.arrived >= tables.overflow_until {
-            return None;
-        }
         let missing = attempt.batch.first_missing(producers)?;
         let is_awaited = match tables.oldest.get(&attempt.key()) {
             Some(oldest) if oldest.is_retried_by(attempt) => {
@@ -169,6 +166,12 @@ impl RefusedBatches {
             _ => tables.is_in_window(attempt),
         };
         is_awaited.then_some(missing)
+    }
+
+    /// If so, no batch is awaited, and an accepted one need not be recorded.
+    pub(crate) fn is_empty(&self) -> bool {
+        let tables = self.0.borrow();
+        tables.oldest.is_empty() && tables.windows.is_empty() && tables.overflow_until.is_zero()
     }
 
     /// Records that a batch was appended, or else its `failure`. Call before its successor is judged.

@@ -19,6 +19,7 @@ impl Decompression {
         self.pacer.admit(cost_ns).await;
     }
 
+    #[inline]
     pub(in crate::partition) fn run<T>(&self, work: impl FnOnce(&mut Decompressor) -> T) -> T {
         work(&mut self.decompressor.borrow_mut())
     }

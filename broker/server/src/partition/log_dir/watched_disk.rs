@@ -27,6 +27,8 @@ use crate::memory::DiskGate;
 pub(crate) const TICK: Duration = Duration::from_millis(500);
 /// An operation that was not polled for this many ticks has no task waiting for it.
 const UNPOLLED_TICKS_MAX: u32 = 4;
+/// The start of an operation that waits no longer.
+const COMPLETED: u32 = u32::MAX;
 
 /// One core's operations on one disk.
 pub(crate) struct DiskWatch {
@@ -146,7 +148,7 @@ impl Registration {
 
     fn observe<T>(&mut self, polled: Poll<T>, context: &Context<'_>) -> Poll<T> {
         if polled.is_ready() {
-            self.unregister();
+            self.complete();
         } else {
             self.register(context.waker());
         }
@@ -159,7 +161,7 @@ impl Registration {
         let mut all = self.watch.waiting.borrow_mut();
         if let Some(key) = self.key {
             let waiting = &mut all[key];
-            if tick - waiting.polled_tick > UNPOLLED_TICKS_MAX {
+            if waiting.since_tick == COMPLETED || tick - waiting.polled_tick > UNPOLLED_TICKS_MAX {
                 waiting.since_tick = tick;
             }
             waiting.polled_tick = tick;
@@ -175,15 +177,17 @@ impl Registration {
         }
     }
 
-    #[inline]
-    fn unregister(&mut self) {
-        let _waiting = self.key.take().map(|key| self.watch.waiting.borrow_mut().remove(key));
+    /// The entry stays, because a write slot soon needs it again.
+    fn complete(&self) {
+        if let Some(key) = self.key {
+            self.watch.waiting.borrow_mut()[key].since_tick = COMPLETED;
+        }
     }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.unregister();
+        let _waiting = self.key.map(|key| self.watch.waiting.borrow_mut().remove(key));
     }
 }
 

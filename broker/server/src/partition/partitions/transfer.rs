@@ -70,7 +70,8 @@ impl Partitions {
 
     /// On the old core: forgets a partition that `core` has imported. Returns what is left of it.
     pub(crate) fn retire(&self, id: PartitionId, core: usize) -> Rc<Partition> {
-        let partition = self.created.borrow_mut().remove(&id).expect("the partition was exported from here");
+        let partition = self.existing(id).expect("the partition was exported from here");
+        self.remove(id);
         partition.remove_from_catalogue();
         self.clear_directory_override(id);
         partition.retire(core);

@@ -135,8 +135,14 @@ impl ReplicaTiming {
 
 impl Partition {
     /// Call after an append, and whenever a replica may have progressed.
+    #[inline]
     pub(in crate::partition) fn time_replicas(&self, log: &Log) {
-        let Some(replica) = &*self.replica.borrow() else { return };
+        if let Some(replica) = &*self.replica.borrow() {
+            self.time_replicas_of(replica, log);
+        }
+    }
+
+    fn time_replicas_of(&self, replica: &ReplicationState, log: &Log) {
         let Role::Leader(Some(leadership)) = &*replica.role.borrow() else { return };
         let cluster = self.log_dir.borrow().cluster();
         let timing = cluster.replica_timing();

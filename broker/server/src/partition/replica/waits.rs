@@ -13,8 +13,10 @@ use crate::partition::{Partition, error_code};
 impl Partition {
     /// Registers a wait for the high watermark to reach an offset. `None` if it already has, or if there is
     /// no other replica.
+    #[inline]
     pub(in crate::partition) fn replica_wait(&self, log: &Log, next_offset: i64) -> Option<Wait> {
-        let replica = self.replica.borrow().clone()?;
+        let replica = self.replica.borrow();
+        let replica = replica.as_ref()?;
         (self.high_watermark(log) < next_offset).then(|| replica.waiters.wait(next_offset))
     }
 
