@@ -1,15 +1,18 @@
-//! Counts the allocations of an in-process broker for a produce request, on all of its threads.
+//! Counts the allocations of an in-process broker for a Produce or Fetch request, on all of its threads.
 //!
 //! This test is a binary of its own because it counts the allocations of the whole process, and signals it.
 #![allow(clippy::disallowed_methods, reason = "the test uses real files, sockets and time")]
 
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::process::ExitCode;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use protocol::messages::produce_request::PartitionProduceData;
-use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceResponse};
+use protocol::messages::{
+    FetchRequest, FetchResponse, InitProducerIdRequest, InitProducerIdResponse, ProduceResponse,
+};
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use rustix::process::{Signal, getpid, kill_process};
@@ -18,7 +21,7 @@ use test_support::allocations::{CountingAllocator, allocations_of_others};
 use test_support::polling::wait_until;
 use test_support::prerequisites::skip;
 use test_support::test_dir::TestDir;
-use test_support::wire::{Wire, produce_request};
+use test_support::wire::{Received, Wire, decode_response, fetch_request, frame, produce_request};
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -31,25 +34,46 @@ const ALLOCATIONS_MAX: usize = 2;
 const CYCLE: usize = 12;
 
 #[test]
-fn a_produce_request_allocates_at_most_twice() {
+fn a_request_allocates_at_most_twice() {
     if let Err(obstacle) = reactor::probe::io_uring(2) {
         return skip(format!("the portable reactor allocates for its helper threads: {obstacle}"));
     }
     let directory = TestDir::new("allocations");
-    let (broker, wire) = start(&directory);
-    let mut producer = Producer::new(wire);
+    let (broker, address) = start(&directory);
+    let mut producer = Producer::new(Wire::connect(address));
     // Adjacent partitions are on different cores, and the connection stays on its listener's core.
     let cases =
         [(0..PARTITIONS, 1000, -1), (0..1, 100, 1), (1..2, 100, -1), (0..2, 100, 1), (0..2, 10_000, -1)];
     for (partitions, value_bytes, acks) in cases {
-        producer.check_budget(partitions, value_bytes, acks);
+        check_budget(&format!("a request to {partitions:?}"), ALLOCATIONS_MAX, || {
+            producer.produce(partitions.clone(), value_bytes, acks)
+        });
+    }
+    for partition in 0..2 {
+        let mut consumer = Wire::connect(address);
+        check_budget(&format!("a delivery from {partition}"), 2 * ALLOCATIONS_MAX, || {
+            producer.deliver(partition, &mut consumer)
+        });
     }
     kill_process(getpid(), Signal::TERM).unwrap();
     assert_eq!(broker.join().unwrap(), ExitCode::SUCCESS);
 }
 
-/// A broker with two cores, and a connection to the listener of one of them.
-fn start(directory: &TestDir) -> (JoinHandle<ExitCode>, Wire) {
+/// A core fsyncs each log by itself until it has a commit log, a short tail is on the heap, and on a busy
+/// host periodic work falls into most requests. These only add allocations, so each place in the cycle counts with its minimum.
+fn check_budget(what: &str, allocations_max: usize, mut exchange: impl FnMut()) {
+    let mut minima = [usize::MAX; CYCLE];
+    wait_until(TIMEOUT, &format!("{what} stays within its allocations"), || {
+        for minimum in &mut minima {
+            *minimum = allocations_of_others(&mut exchange).min(*minimum);
+        }
+        println!("{what}: {minima:?}");
+        (1..=allocations_max).contains(&(minima.iter().sum::<usize>() / CYCLE))
+    });
+}
+
+/// A broker with two cores, and the address of the listener of one of them.
+fn start(directory: &TestDir) -> (JoinHandle<ExitCode>, SocketAddr) {
     let address = free_address();
     // The long timeout keeps the signal thread from ending this process after the broker has stopped.
     let settings = format!(
@@ -69,7 +93,7 @@ fn start(directory: &TestDir) -> (JoinHandle<ExitCode>, Wire) {
         assert!(!broker.is_finished());
         Wire::try_connect(address).is_ok()
     });
-    (broker, Wire::connect(address))
+    (broker, address)
 }
 
 /// An idempotent producer with one request in flight.
@@ -89,18 +113,18 @@ impl Producer {
         Self { wire, header, sequences: [0; PARTITIONS] }
     }
 
-    /// A core fsyncs each log by itself until it has a commit log, a short tail is on the heap, and on a busy
-    /// host periodic work falls into most requests. These only add allocations, so each place in the cycle counts with its minimum.
-    fn check_budget(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) {
-        let mut minima = [usize::MAX; CYCLE];
-        wait_until(TIMEOUT, &format!("a request to {partitions:?} stays within its allocations"), || {
-            for minimum in &mut minima {
-                let count = allocations_of_others(|| self.produce(partitions.clone(), value_bytes, acks));
-                *minimum = count.min(*minimum);
-            }
-            println!("partitions {partitions:?}: {minima:?}");
-            (1..=ALLOCATIONS_MAX).contains(&(minima.iter().sum::<usize>() / CYCLE))
-        });
+    /// Produces a record for which `consumer` is waiting.
+    fn deliver(&mut self, partition: usize, consumer: &mut Wire) {
+        let offset = self.sequences[partition].into();
+        let request = fetch_request(TOPIC, partition as i32, offset, 1 << 20);
+        let request = FetchRequest { max_wait_ms: 60_000, min_bytes: 1, ..request };
+        consumer.send(&frame(12, 0, &request)).expect("the connection is open");
+        // A fetch that has not begun to wait only adds allocations.
+        thread::sleep(Duration::from_millis(2));
+        self.produce(partition..partition + 1, 1000, -1);
+        let Received::Frame(body) = consumer.receive(TIMEOUT) else { panic!("the fetch gets no response") };
+        let (_, response): (_, FetchResponse) = decode_response(&body, 12);
+        assert_eq!(response.responses[0].partitions[0].high_watermark, offset + 1);
     }
 
     fn produce(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) {

@@ -6,6 +6,8 @@
 
 pub mod calibration;
 mod costs;
+#[cfg(test)]
+mod counts;
 mod device;
 mod disk;
 mod host;

@@ -1,6 +1,6 @@
 //! What a core's work costs in CPU time.
 
-/// Counts of everything that has a cost.
+/// Counts of what a core does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Work {
     /// Received, parsed and responded to.
@@ -19,6 +19,8 @@ pub(super) struct Work {
     pub(super) wakeups: u64,
     /// Submitted to the device and reaped.
     pub(super) transfers: u64,
+    /// Of tasks. Their cost is part of the others.
+    pub(super) polls: u64,
 }
 
 // The CPU time of a release build on a 2 GHz virtual CPU. A wakeup's cost is from a profile of 64 cores, and
@@ -58,6 +60,7 @@ impl Work {
             message_ends: with(self.message_ends, other.message_ends),
             wakeups: with(self.wakeups, other.wakeups),
             transfers: with(self.transfers, other.transfers),
+            polls: with(self.polls, other.polls),
         }
     }
 }

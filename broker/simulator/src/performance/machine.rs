@@ -208,6 +208,7 @@ impl Machine {
     fn poll(&self, core: usize, key: usize) {
         let tasks = &self.cores[core].tasks;
         let Some((mut task, waker)) = tasks.borrow_mut().get_mut(key).and_then(Option::take) else { return };
+        self.charge(core, |work| work.polls += 1);
         if task.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
             tasks.borrow_mut().remove(key);
         } else {
