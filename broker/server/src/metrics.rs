@@ -89,7 +89,6 @@ pub(crate) struct ApiMetrics {
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     apis: RefCell<BTreeMap<i16, ApiMetrics>>,
-
     pub(crate) connections_refused: Counter,
     pub(crate) handshakes_failed: Counter,
     /// Connections migrated to the core that owns their partitions or groups.
@@ -269,7 +268,6 @@ impl Metrics {
         Snapshot {
             values,
             apis: self.apis.borrow().clone(),
-
             follower_fetched_bytes: self.follower_fetched_bytes.get(),
             durable_ns: self.durable_ns.borrow().clone(),
             flushes: self.flushes.borrow().clone(),

@@ -23,6 +23,8 @@ use crate::segment::tail::{SegmentWrite, WRITE_BYTES_MAX};
 use crate::segment::{Mark, OpenSegment};
 use crate::syncer::Syncer;
 
+const STREAM_BYTES: usize = 1 << 20;
+
 /// How much of a tail a write covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteScope {
@@ -136,16 +138,18 @@ impl Log {
         let syncs = must_sync && is_awaited;
         // An `RWF_DSYNC` write covers only its own range, so earlier unsynced data needs an fsync.
         let sync = if syncs && !has_unsynced { Sync::Durable } else { Sync::Later };
-        let writes = write.buffers.iter().map(|(at, data)| file.write_at(*at, data.clone(), sync, class));
-        if is_awaited {
-            let errors = join_all(writes).await.into_iter().filter_map(Result::err);
-            // Report a permanent failure in preference to a full disk.
-            errors.min_by_key(crate::error::is_shortage).map_or(Ok(()), Err)?;
-        } else {
-            // One at a time, so that a log has one place in the queue however many buffers it has.
-            for writing in writes {
-                writing.await?;
+        // A background write has one operation in flight for each MiB, however small its buffers are.
+        let streams = if is_awaited { write.buffers.len() } else { write.bytes().div_ceil(STREAM_BYTES) };
+        let writes = write.buffers.chunks(write.buffers.len().div_ceil(streams)).map(|buffers| async move {
+            for (at, data) in buffers {
+                file.write_at(*at, data.clone(), sync, class).await?;
             }
+            Ok(())
+        });
+        let errors = join_all(writes).await.into_iter().filter_map(Result::err);
+        // Report a permanent failure in preference to a full disk.
+        if let Some(error) = errors.min_by_key(crate::error::is_shortage) {
+            return Err(error);
         }
         if syncs && has_unsynced {
             self.sync_file(&**file).await?;

@@ -177,6 +177,10 @@ impl Tail {
     /// The run that the next batch continues or starts, if any.
     fn run_for(&mut self, disk: &dyn Disk, batch: &Range<u32>) -> Option<&mut Run> {
         if !self.runs.last().is_some_and(|it| it.takes(batch)) {
+            if self.runs.last().is_some_and(|it| it.buffer.spare_capacity() > it.buffer.capacity() / 2) {
+                // The sizes vary too much to fill runs.
+                self.last_write = LastWrite::Other;
+            }
             let head_bytes = (batch.start % BLOCK) as usize;
             let buffer = disk.record_buffer(head_bytes + self.expected_run_bytes(batch.len())?);
             self.runs.push(Run {

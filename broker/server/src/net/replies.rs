@@ -30,7 +30,7 @@ const DECODED_BYTES_PER_BYTE_MAX: usize = 16;
 /// One vectored write has about this many inserts and bytes at most.
 const WRITE_INSERTS_MAX: usize = 128;
 const WRITE_BYTES_MAX: usize = 1 << 20;
-/// The smallest capacity of a queue.
+/// An idle connection keeps a queue of this capacity, which is the least that one allocates.
 const KEPT_REQUESTS_MAX: usize = 4;
 const RESPONSES: Lane = Use::Requests.at(Pace::Unchecked);
 

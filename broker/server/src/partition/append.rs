@@ -352,6 +352,7 @@ impl Partition {
         batch: &[u8],
         now_ms: i64,
     ) -> Result<Appended, ProduceOutcome> {
+        // Order: a rollback adds to the refused batches.
         self.record_any_rollback(log);
         let attempt = if self.refused_batches.is_empty() { None } else { self.attempt(produced) };
         if attempt.is_some_and(|it| self.awaits_earlier_batch(log, it)) {

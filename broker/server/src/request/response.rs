@@ -10,7 +10,7 @@ use storage::buffer::Piece;
 
 use crate::spares::{Reusable, Spares};
 
-/// Up to this size an encoding may be copied.
+/// A larger encoding changes hands instead of being copied.
 const COPIED_BYTES_MAX: usize = 16 << 10;
 /// Any response may get a spare's memory, and is charged only for what it uses.
 const SPARE_BYTES_MAX: usize = 4 << 10;

@@ -175,6 +175,15 @@ fn file_matches_the_appends_through_partial_failed_and_truncated_writes() {
 }
 
 #[test]
+fn batches_of_alternating_sizes_do_not_leave_empty_runs() {
+    let mut tail = tail_at(0, 0);
+    push(&mut tail, 1 << 20, 1);
+    write_up_to(u32::MAX, false, &mut tail, &mut Vec::new()).unwrap();
+    [280_000, 5000].repeat(10).into_iter().for_each(|bytes| push(&mut tail, bytes, 2));
+    assert!(tail.memory_bytes() < 2_850_000 + 2 * RUN_BYTES, "{}", tail.memory_bytes());
+}
+
+#[test]
 fn chunk_records_its_first_batch() {
     let (mut tail, mut file) = (tail_at(0, 0), Vec::new());
     [3000, 3000, 50].into_iter().for_each(|bytes| push(&mut tail, bytes, 1));
