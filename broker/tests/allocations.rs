@@ -50,7 +50,7 @@ fn a_request_allocates_at_most_twice() {
         });
     }
     for partition in 0..2 {
-        let mut consumer = Wire::connect(address);
+        let mut consumer = Consumer { wire: Wire::connect(address), session_id: 0, session_epoch: 0 };
         check_budget(&format!("a delivery from {partition}"), 2 * ALLOCATIONS_MAX, || {
             producer.deliver(partition, &mut consumer)
         });
@@ -96,6 +96,35 @@ fn start(directory: &TestDir) -> (JoinHandle<ExitCode>, SocketAddr) {
     (broker, address)
 }
 
+/// A consumer with a fetch session.
+struct Consumer {
+    wire: Wire,
+    session_id: i32,
+    session_epoch: i32,
+}
+
+impl Consumer {
+    fn fetch(&mut self, partition: usize, offset: i64) {
+        let request = FetchRequest {
+            max_wait_ms: 60_000,
+            min_bytes: 1,
+            session_id: self.session_id,
+            session_epoch: self.session_epoch,
+            ..fetch_request(TOPIC, partition as i32, offset, 1 << 20)
+        };
+        self.wire.send(&frame(12, 0, &request)).expect("the connection is open");
+    }
+
+    /// Returns the high watermark.
+    fn receive(&mut self) -> i64 {
+        let Received::Frame(body) = self.wire.receive(TIMEOUT) else { panic!("the fetch gets no response") };
+        let (_, response): (_, FetchResponse) = decode_response(&body, 12);
+        self.session_id = response.session_id;
+        self.session_epoch += 1;
+        response.responses[0].partitions[0].high_watermark
+    }
+}
+
 /// An idempotent producer with one request in flight.
 struct Producer {
     wire: Wire,
@@ -114,17 +143,13 @@ impl Producer {
     }
 
     /// Produces a record for which `consumer` is waiting.
-    fn deliver(&mut self, partition: usize, consumer: &mut Wire) {
+    fn deliver(&mut self, partition: usize, consumer: &mut Consumer) {
         let offset = self.sequences[partition].into();
-        let request = fetch_request(TOPIC, partition as i32, offset, 1 << 20);
-        let request = FetchRequest { max_wait_ms: 60_000, min_bytes: 1, ..request };
-        consumer.send(&frame(12, 0, &request)).expect("the connection is open");
+        consumer.fetch(partition, offset);
         // A fetch that has not begun to wait only adds allocations.
         thread::sleep(Duration::from_millis(2));
         self.produce(partition..partition + 1, 1000, -1);
-        let Received::Frame(body) = consumer.receive(TIMEOUT) else { panic!("the fetch gets no response") };
-        let (_, response): (_, FetchResponse) = decode_response(&body, 12);
-        assert_eq!(response.responses[0].partitions[0].high_watermark, offset + 1);
+        assert_eq!(consumer.receive(), offset + 1);
     }
 
     fn produce(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) {

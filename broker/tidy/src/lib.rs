@@ -188,7 +188,7 @@ const WRITABLE_CELLS: &[(&str, &str, usize)] = &[
     ("http-api", "Consumer", 1),
     ("registry", "Version", 1),
     ("server", "Auth", 1),
-    ("server", "Caller", 3),
+    ("server", "CallerState", 3),
     ("server", "Connection", 2),
     ("server", "ConnectionMeter", 1),
     ("server", "Connections", 2),

@@ -194,13 +194,16 @@ impl Tail {
     /// The size of the run that a batch of `bytes` should start.
     fn expected_run_bytes(&self, bytes: usize) -> Option<usize> {
         match self.last_write {
-            // It follows at most the batch that is being written, or two of its size do not fit in one buffer.
-            LastWrite::SingleBatches if self.batches.len() <= 1 => {
-                (bytes >= ALIGNED_BYTES_MIN).then_some(bytes)
+            LastWrite::SingleBatches => {
+                // It follows at most the batch that is being written, or two of its size do not fit in one buffer.
+                let bytes_min =
+                    if self.batches.len() <= 1 { ALIGNED_BYTES_MIN } else { BUFFER_BYTES_MAX / 2 };
+                (bytes >= bytes_min).then_some(bytes)
             }
-            _ if bytes >= BUFFER_BYTES_MAX / 2 => Some(bytes),
-            LastWrite::Long if RUN_GROWTH_MAX * (self.held_bytes() + bytes) >= RUN_BYTES => {
-                Some((RUN_BYTES / bytes).max(1) * bytes)
+            LastWrite::Long
+                if bytes <= SHARED_BYTES_MAX && RUN_GROWTH_MAX * (self.held_bytes() + bytes) >= RUN_BYTES =>
+            {
+                Some(RUN_BYTES / bytes * bytes)
             }
             _ => None,
         }

@@ -115,13 +115,19 @@ impl EventLoop {
         {
             return self.start_round();
         }
+        self.end_sends();
         self.polls_left.set(self.runnable.appends());
     }
 
-    fn start_round(&self) {
+    #[inline]
+    fn end_sends(&self) {
         if self.driver.end_round() {
             self.submit();
         }
+    }
+
+    fn start_round(&self) {
+        self.end_sends();
         let worked_ns = self.now_ns();
         let mut has_events = self.has_events();
         while !self.ctx.shared.is_stopping() {

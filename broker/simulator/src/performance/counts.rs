@@ -66,7 +66,10 @@ fn a_record_takes_a_fixed_number_of_polls() {
     run_client(machine, create_topic(SocketAddr::new(host_of(1), 9092), topic(TOPIC, 2, 1, &[])));
     let [produced, consumed] =
         [false, true].map(|it| run_client(machine, count_polls(machine.clone(), it)).unwrap());
-    println!("{produced:?} {consumed:?}");
     assert_eq!((produced[&0], produced[&2]), (4, 5), "on one core, and across two");
-    assert_eq!((consumed[&0], consumed[&3]), (6, 7), "with a waiting consumer");
+    assert_eq!(
+        (consumed[&1], consumed[&2]),
+        (6, 7),
+        "with a consumer on the core that the producer is not on"
+    );
 }
