@@ -25,7 +25,7 @@ impl Spawned {
 
     /// Also returns the number of polls.
     fn run(&self) -> (Poll<()>, usize) {
-        let polls = std::cell::Cell::new(0);
+        let polls = Cell::new(0);
         let waker = Waker::from(self.scheduled.clone());
         let polled = self.task.run(&Context::from_waker(&waker), |_, _| polls.update(|it| it + 1));
         (polled, polls.get())
