@@ -307,8 +307,9 @@ fn waits_for_memory_for_the_disk_and_for_a_slow_reader_are_named() {
         run.0.0.world.run_for(DELAY);
         clients.wait_for("the disconnection", async move { drop(holder) });
     });
-    check(&behind_an_incomplete_request[0], "memory", "queued.max.request.bytes");
-    assert_near(stage_us(&behind_an_incomplete_request[0], "memory"), DELAY_US);
+    behind_an_incomplete_request[..3].iter().for_each(|it| check(it, "memory", "queued.max.request.bytes"));
+    // The two slower ones have also waited for this one.
+    assert_near(stage_us(&behind_an_incomplete_request[2], "memory"), DELAY_US);
 
     let fetch = move |offset| async move {
         let mut client = Client::connect(address, "reader").await.unwrap();
