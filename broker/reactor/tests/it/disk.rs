@@ -95,7 +95,9 @@ fn load_counts_queued_work() {
             for write in in_flight {
                 write.await.unwrap();
             }
-            while host().load().transfers > 0 {
+            // A helper's wakeup may arrive after its result has been seen.
+            sleep_ms(20).await;
+            while host().load().transfers + host().load().mailbox > 0 {
                 sleep_ms(1).await;
             }
             assert_eq!(host().load(), Load::default());
