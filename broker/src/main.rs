@@ -5,7 +5,7 @@ mod huge_pages;
 use std::process::ExitCode;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: reactor::Allocator = reactor::Allocator;
 
 fn main() -> ExitCode {
     millstream::main()

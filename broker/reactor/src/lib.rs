@@ -7,6 +7,7 @@
 #![allow(clippy::disallowed_methods, reason = "this crate provides time, threads, files and sockets")]
 
 mod affinity;
+mod allocator;
 mod blocking;
 pub mod budget;
 #[doc(hidden)]
@@ -40,6 +41,8 @@ pub mod timeout;
 pub mod topology;
 
 pub use affinity::Affinity;
+#[doc(hidden)]
+pub use allocator::Allocator;
 pub use bytes_pool::BytesPool;
 pub use compat::root::*;
 pub use host::{Conn, Host, Job, Listener, Load, Message, Pool, Socket, Stream, host, recent_ns};

@@ -9,7 +9,7 @@ use simulator::three_brokers::gray::{self, cases};
 use simulator::{pressure, quorum, recovery, single_broker, three_brokers};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: reactor::Allocator = reactor::Allocator;
 
 const USAGE: &str =
     "usage: simulator single[-queue|-tier]|three[-queue|-tier]|tier-events|gray|[tier-]mistakes|recovery|sharing|caching|pressure|quorum COUNT [FIRST_SEED]

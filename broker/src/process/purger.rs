@@ -9,7 +9,6 @@ use std::hint::black_box;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mimalloc as _;
 use reactor::Handle;
 use reactor::log_limit::LogLimit;
 use reactor::runtime::{resident_bytes, spare_bytes};

@@ -31,7 +31,7 @@ SLOWDOWN = 50
 PLACES = {"same core": 1, "across cores": 0}
 CALLS = {
     "task polls": r"^reactor::ring::tasks::Task::poll$",
-    "allocations": r"^mi_(m|z|re)alloc_aligned$",
+    "allocations": r"^mi_(malloc|(m|z|re)alloc_aligned)$",
 }
 ROWS = ["instructions", *CALLS, "clock reads", "system calls", "wakeups", "bytes copied"]
 
