@@ -7,7 +7,6 @@ use super::{
     FLEXIBLE_FROM, LOG_START_OFFSET_FROM, NODE_ENDPOINTS_FROM, RACKS_FROM, SESSIONS_FROM, TOPIC_IDS_FROM,
     VERSIONS,
 };
-
 use crate::error_code::ErrorCode;
 use crate::frame::{FrameStart, begin_frame, end_frame};
 use crate::leader_hint::{CurrentLeader, NodeEndpoint, write_node_endpoints};

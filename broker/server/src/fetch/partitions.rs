@@ -6,14 +6,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use cluster::replication::FollowerFetch;
 use foldhash::HashMap;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::{FetchPartition, FetchRequestView};
 use protocol::ids::Uuid;
 use protocol::topic_key::TopicKey;
 use storage::log::Pieces;
-use storage::read_gate::{Claim, Wait};
+use storage::read_gate::Wait;
 
 use super::links::Links;
 use super::loads::LoadPlan;
@@ -21,6 +20,10 @@ use super::messages::{Changes, Load, PartitionRead, Slot};
 use crate::partition::batch_headers::{next_offset, truncate_to_batches};
 use crate::partition::read::{FetchedData, PartitionFetch};
 use crate::placement::PartitionId;
+
+mod entry;
+
+use entry::{CachedPartition, route_of};
 
 /// A topic as the client identifies it: by name up to Fetch version 12, by id from version 13.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -85,29 +88,6 @@ pub(crate) struct FetchMode {
 const NOTHING_SENT: [i64; 2] = [-1; 2];
 /// The allowance for unknown or unauthorized partitions in a fetcher that outlives its request.
 const SPARE_SLOTS_MAX: usize = 1024;
-
-#[derive(Debug)]
-struct CachedPartition {
-    key: PartitionKey,
-    requested: FetchPartition,
-    /// In a pipelined session, the offset after the records that were sent in the requested leader epoch.
-    sent_offset: Option<i64>,
-    /// The partition's position in the serving order.
-    order: u64,
-    /// Rises whenever a full response that the broker has cut short has records of the partition.
-    turn: u64,
-    /// What the partition's watch reads. `None` if the partition is new or rejected; it is then on the
-    /// `changed` list.
-    read: Option<PartitionRead>,
-    /// The latest result. It holds records only during a fetch.
-    result: FetchedData,
-    last_sent: [i64; 2],
-    /// The topic id has resolved to a topic at some time in this session.
-    was_known: bool,
-    is_changed: bool,
-    /// The offset in `read` is the one that the watch assumes. No command has told it of that, or of `order`.
-    is_advanced: bool,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct CachedPartitions {
@@ -621,92 +601,6 @@ impl CachedPartitions {
             entry.is_changed
         });
     }
-}
-
-impl CachedPartition {
-    /// False for a free slot, whose key is outdated.
-    fn reads(&self, topic: TopicKey<'_>, index: i32) -> bool {
-        self.read.is_some() && self.key.partition == index && self.key.topic.key() == topic
-    }
-
-    fn read_offset(&self) -> i64 {
-        self.sent_offset.unwrap_or(i64::MIN).max(self.requested.fetch_offset)
-    }
-
-    /// Usually so when a consumer confirms the offset that its watch has assumed.
-    fn is_read_as_requested(&self, mode: FetchMode) -> bool {
-        let Some(read) = self.read.as_ref().filter(|_| mode.follower.is_none()) else { return false };
-        let is_same = read.request.offset == self.read_offset()
-            && read.request.leader_epoch == self.requested.current_leader_epoch.max(-1)
-            && read.request.last_fetched_epoch == self.requested.last_fetched_epoch
-            && read.bytes_max == usize::try_from(self.requested.max_bytes).ok();
-        debug_assert!(!is_same || *read == self.to_read(route_of(read), mode, false));
-        is_same
-    }
-
-    fn to_read(&self, route: Route, mode: FetchMode, is_rejected: bool) -> PartitionRead {
-        let FetchPartition { fetch_offset: offset, last_fetched_epoch, log_start_offset, .. } =
-            self.requested;
-        let fetched =
-            |(replica_id, broker_epoch)| FollowerFetch { replica_id, broker_epoch, offset, log_start_offset };
-        let request = PartitionFetch {
-            offset: self.read_offset(),
-            leader_epoch: self.requested.current_leader_epoch.max(-1),
-            last_fetched_epoch,
-            follower: mode.follower.map(fetched),
-            is_throttled: false,
-            may_defer: true,
-            claim: Claim::INTERNAL,
-            committed: mode.read_committed,
-            nearer_replica: route.preferred_replica,
-        };
-        PartitionRead {
-            id: route.id,
-            core: route.core,
-            request,
-            bytes_max: usize::try_from(self.requested.max_bytes).ok().filter(|_| !is_rejected),
-        }
-    }
-
-    #[inline]
-    fn set_read(&mut self, slot: Slot, read: Result<PartitionRead, Rejection>, links: &mut Links) {
-        if self.read.as_ref() != read.as_ref().ok() {
-            links.replace(slot, self.read, read.ok(), self.order);
-            (self.read, self.is_advanced) = (read.ok(), false);
-        }
-        match read {
-            Ok(_) => {}
-            Err(Rejection::Hidden(error)) => {
-                self.result = FetchedData { aborted: Some(Vec::new()), ..FetchedData::from_error(error) }
-            }
-            Err(Rejection::NotLeader) => {
-                self.result = FetchedData::from_error(ErrorCode::NOT_LEADER_OR_FOLLOWER)
-            }
-        }
-    }
-
-    fn has_records(&self) -> bool {
-        self.result.bytes > 0 || self.result.preferred_replica >= 0
-    }
-
-    /// Returns whether an incremental response must include this partition, and marks its state as sent.
-    fn mark_sent(&mut self) -> bool {
-        let (current, error) =
-            ([self.result.high_watermark, self.result.log_start_offset], self.result.error);
-        let must_include = self.result.bytes > 0 || self.result.is_urgent() || self.last_sent != current;
-        // An error is repeated until it clears, and then the recovery is reported too.
-        self.last_sent = if error.is_err() { NOTHING_SENT } else { current };
-        if error == ErrorCode::UNKNOWN_TOPIC_ID && self.was_known {
-            // Kafka: within a session, the topic's name is still known.
-            self.result.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-        }
-        self.was_known |= error != ErrorCode::UNKNOWN_TOPIC_ID;
-        must_include
-    }
-}
-
-fn route_of(read: &PartitionRead) -> Route {
-    Route { id: read.id, core: read.core, preferred_replica: read.request.nearer_replica }
 }
 
 #[cfg(test)]
