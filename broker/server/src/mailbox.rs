@@ -32,7 +32,7 @@ type WorkResult = (Box<dyn Any + Send>, u64);
 
 /// One core's components, by type. There are few, so a linear search is the fastest lookup.
 #[derive(Default)]
-pub(crate) struct Components(Vec<(TypeId, Rc<dyn Any>)>);
+pub(crate) struct Components(Vec<(TypeId, Box<dyn Any>)>);
 
 thread_local! {
     static COMPONENTS: RefCell<Components> = const { RefCell::new(Components(Vec::new())) };
@@ -40,23 +40,25 @@ thread_local! {
 
 /// Makes `component` the recipient of this core's messages for its type. Called when the core starts.
 pub(crate) fn register<T: 'static>(component: &Rc<T>) {
-    COMPONENTS.with_borrow_mut(|all| all.0.push((TypeId::of::<T>(), component.clone())));
+    COMPONENTS.with_borrow_mut(|all| all.0.push((TypeId::of::<T>(), Box::new(component.clone()))));
 }
 
 /// Returns the current core's component of this type, for work that arrives from another thread.
 ///
 /// # Panics
 /// If no such component is registered.
+#[inline]
 pub(crate) fn local<T: 'static>() -> Rc<T> {
     find_local().expect("components are registered when the core starts")
 }
 
 /// Like [`local`], for a component that only some nodes have.
+#[inline]
 pub(crate) fn find_local<T: 'static>() -> Option<Rc<T>> {
-    let found = COMPONENTS.with_borrow(|all| {
-        all.0.iter().find(|(type_id, _)| *type_id == TypeId::of::<T>()).map(|(_, it)| it.clone())
-    });
-    found.and_then(|it| it.downcast().ok())
+    COMPONENTS.with_borrow(|all| {
+        let (_, component) = all.0.iter().find(|(type_id, _)| *type_id == TypeId::of::<T>())?;
+        component.downcast_ref().cloned()
+    })
 }
 
 /// Makes a message of work for a client.

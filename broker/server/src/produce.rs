@@ -121,6 +121,7 @@ impl ProduceService {
         self.context.mailbox.post_message(core, batch);
     }
 
+    #[inline]
     fn poll_remote(&self, key: usize, context: &Context<'_>) -> Poll<Box<Batch>> {
         let mut remote = self.remote.borrow_mut();
         if let RemoteBatch::Waiting(waker) = &mut remote[key] {

@@ -49,7 +49,13 @@ impl Auth {
     }
 
     /// Whether the connection's authentication state allows this request. If not, authentication has failed.
+    #[inline]
     pub(crate) fn admits_request(&self, caller: &Caller, key: ApiKey) -> bool {
+        let is_open = matches!(caller.identity.borrow().authentication, AuthState::NotRequired);
+        is_open || self.session_admits_request(caller, key)
+    }
+
+    fn session_admits_request(&self, caller: &Caller, key: ApiKey) -> bool {
         let state = &mut caller.identity.borrow_mut().authentication;
         let cause = match state {
             AuthState::NotRequired => return true,

@@ -112,6 +112,7 @@ impl ActiveConnections {
 
 impl Connections {
     /// Counts a request of the connection `id`. `frame` has no length prefix.
+    #[inline]
     pub(crate) fn count_request(&self, id: u64, caller: &Caller, frame: &[u8]) {
         let meter = &caller.meter;
         // Before authentication, a frame may be a bare SASL token, which contains a password.

@@ -68,6 +68,11 @@ impl CoreContext {
         if successors.leaders.is_empty() && !successors.is_isolated {
             return None;
         }
+        self.find_successor(&successors, id)
+    }
+
+    #[cold]
+    fn find_successor(&self, successors: &Successors, id: PartitionId) -> Option<CurrentLeader> {
         let image = self.image.borrow();
         successors.of(id.topic, image.topics.by_id(id.topic)?.partition(id.index)?, self.config.node_id)
     }

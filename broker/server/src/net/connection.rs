@@ -296,6 +296,7 @@ impl ConnectionTask {
         self.next_arrival.record_read(earliest_ns, now_ns);
     }
 
+    #[inline]
     fn is_ready(&self) -> bool {
         self.connection.caller.quota_state.muted_for().is_none()
             && !self.replies.is_full(recent_ns)
@@ -463,6 +464,7 @@ impl ConnectionTask {
 }
 
 /// Writes as much as the socket accepts without blocking, and returns how much that is.
+#[inline]
 fn write_directly(conn: &dyn Conn, batch: &Response) -> io::Result<usize> {
     if batch.insert_count() > INSERTS_MAX || batch.bytes() > DIRECT_BYTES_MAX || conn.is_batching() {
         return Ok(0);

@@ -95,6 +95,7 @@ impl NextArrival {
 
 impl Detail {
     /// Call when a waiting part has completed.
+    #[inline]
     pub(super) fn take(caller: &Caller) -> Self {
         let fetch = || caller.fetch_state.tracer.take().map(Self::Fetch);
         caller.meter.trace.take().map(Self::Append).or_else(fetch).unwrap_or_default()

@@ -88,6 +88,7 @@ impl Partition {
         self.is_sole_replica() || self.follower.is_in_isr()
     }
 
+    #[inline]
     pub(super) fn schedule_flush(self: &Rc<Self>, log: &Rc<Log>) {
         self.log_dir.borrow().commit_logs.group_commit().schedule(log, self.clone());
     }

@@ -96,12 +96,17 @@ impl Partition {
     }
 
     /// Starts timing an append that has just entered the log, if it belongs to the sample.
+    #[inline]
     pub(super) fn time_append(&self, transit: Transit, next_offset: i64, awaits_replicas: bool) {
+        if self.log_dir.borrow().metrics.recent.should_time_append() {
+            self.start_timed_append(transit, next_offset, awaits_replicas);
+        }
+    }
+
+    #[cold]
+    fn start_timed_append(&self, transit: Transit, next_offset: i64, awaits_replicas: bool) {
         let log_dir = self.log_dir.borrow();
         let recent = &log_dir.metrics.recent;
-        if !recent.should_time_append() {
-            return;
-        }
         let now_ns = host().now_ns();
         let (mut stages, mut timed) = (recent.stages.borrow_mut(), self.meter.timed.borrow_mut());
         stages.hop.record(transit.hop_ns);

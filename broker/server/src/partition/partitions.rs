@@ -120,6 +120,7 @@ impl Partitions {
 
     /// Returns a partition that this core owns, creating it on first use if the image has it. A task that has
     /// kept the id across an await may find that the partition has moved, and gets NOT_LEADER_OR_FOLLOWER.
+    #[inline]
     pub(crate) fn get(&self, id: PartitionId) -> Result<Rc<Partition>, ErrorCode> {
         if let Some(partition) = self.created().get(&id) {
             let is_offline = partition.log_dir.borrow().health.is_offline();

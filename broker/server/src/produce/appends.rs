@@ -105,6 +105,7 @@ impl Appends {
     }
 
     /// Call once [`Self::poll`] is ready.
+    #[inline]
     pub(super) fn finish(&mut self, batch: &mut Batch, service: &ProduceService) {
         if recent_ns() >= self.slow_from_ns {
             batch.trace = self.trace(batch, service);

@@ -31,6 +31,7 @@ struct Topic {
 
 impl Outline {
     /// Names the partitions since the previous call. Kafka: a topic without any is omitted from the response.
+    #[inline]
     pub(super) fn end_topic(&mut self, key: TopicKey<'_>) {
         let partitions = self.topics.last().map_or(0, |it| it.partitions.end)..self.partitions.len();
         let start = self.names.len();

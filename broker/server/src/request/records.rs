@@ -20,7 +20,10 @@ pub(crate) fn count_traffic(context: &CoreContext, sent: impl Iterator<Item = (P
     let mut consumed_bytes = context.metrics.recent.consumed_bytes.borrow_mut();
     let mut current: Option<(Uuid, Option<Rc<TopicCounters>>)> = None;
     for (id, bytes, records) in sent {
-        *consumed_bytes.entry(id).or_default() += bytes as u64;
+        match consumed_bytes.get_mut(&id) {
+            Some(sum) => *sum += bytes as u64,
+            None => _ = consumed_bytes.insert(id, bytes as u64),
+        }
         // A topic's partitions are adjacent, so each topic is looked up once.
         current.take_if(|(topic, _)| *topic != id.topic);
         let (_, counters) = current.get_or_insert_with(|| {

@@ -42,11 +42,13 @@ struct Content {
 }
 
 impl Response {
+    #[inline]
     pub(crate) fn empty() -> Self {
         BUFFERS.with(|it| it.responses.take())
     }
 
     /// Builds a length-prefixed frame from what `write` encodes.
+    #[inline]
     pub(crate) fn encode(
         write: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> Result<Self, EncodeError> {
@@ -139,6 +141,7 @@ impl Response {
     }
 
     /// Keeps its memory for another response.
+    #[inline]
     pub(crate) fn recycle(self) {
         if self.memory_bytes() <= SPARE_BYTES_MAX {
             BUFFERS.with(|it| it.responses.put(self));
