@@ -138,7 +138,7 @@ impl Log {
         let syncs = must_sync && is_awaited;
         // An `RWF_DSYNC` write covers only its own range, so earlier unsynced data needs an fsync.
         let sync = if syncs && !has_unsynced { Sync::Durable } else { Sync::Later };
-        // A background write has one operation in flight for each MiB, however small its buffers are.
+        // A background write has at most one operation in flight per MiB, however small its buffers are.
         let streams = if is_awaited { write.buffers.len() } else { write.bytes().div_ceil(STREAM_BYTES) };
         let writes = write.buffers.chunks(write.buffers.len().div_ceil(streams)).map(|buffers| async move {
             for (at, data) in buffers {

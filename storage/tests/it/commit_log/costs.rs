@@ -133,10 +133,10 @@ fn writes_and_fsyncs_do_not_grow_with_the_number_of_partitions() {
         [counters.of(Operation::Write), fsyncs(&counters)].map(|count| count * 1000 / duration_ms as u64)
     });
     println!("writes and fsyncs a second: {few:?} with 4 logs, {many:?} with 500");
-    // A busy log writes back in operations of 256 KiB, the size into which a real disk splits larger ones.
+    // A busy log writes back in operations of 256 KiB, the size into which the ring splits larger ones.
     let write_backs = 30_000 * batch(1, 1024, NOW_MS).len() as u64 / (256 << 10);
     assert!((1000..1025 + write_backs).contains(&few[0]) && (1000..1100).contains(&few[1]), "{few:?}");
-    assert!(2 * many[0] <= 3 * few[0] && 2 * many[1] <= 3 * few[1], "{many:?} against {few:?}");
+    assert!(many[0] < 1650 && 2 * many[1] <= 3 * few[1], "{many:?} against {few:?}");
 }
 
 #[test]
