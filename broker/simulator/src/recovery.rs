@@ -224,7 +224,12 @@ impl Run {
         if self.random.one_in(5) {
             let is_corrupted = self.summary.corrupted_files > 0;
             let image = image.filter(|_| !self.random.one_in(4));
-            let offline = downtime::OfflineRecovery { world: &self.world, model: &self.model, is_corrupted };
+            let offline = downtime::OfflineRecovery {
+                world: &self.world,
+                model: &self.model,
+                errors: &self.errors,
+                is_corrupted,
+            };
             offline.run(&mut self.node, image, &mut self.random);
         }
         if self.random.one_in(6) {

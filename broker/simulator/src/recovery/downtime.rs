@@ -18,6 +18,8 @@ use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};
 use storage::format::{LOG_STARTS, META_PROPERTIES, METADATA_LOG, QUORUM_STATE};
 
+use super::error_log::{ErrorLine, ErrorLog};
+use super::exceptions::is_doubt_justified;
 use super::faults::any_crash;
 use super::model::Model;
 use crate::network::Teardown;
@@ -30,6 +32,7 @@ use crate::world::World;
 pub(super) struct OfflineRecovery<'a> {
     pub(super) world: &'a World,
     pub(super) model: &'a Model,
+    pub(super) errors: &'a ErrorLog,
     /// Whether any file was corrupted, in which case recovery may refuse.
     pub(super) is_corrupted: bool,
 }
@@ -43,6 +46,7 @@ impl OfflineRecovery<'_> {
         let recovery = Recovery { is_salvaging: self.is_corrupted && random.one_in(2), ..recovery };
         self.world.trace(format_args!("offline recovery, with metadata: {}", recovery.metadata.is_some()));
         let has_metadata = recovery.metadata.is_some();
+        let earlier_errors = self.errors.count();
         let had_marker: Vec<bool> =
             node.disks().iter().map(|it| it.paths().contains(&MARKER.into())).collect();
         let process = Process::start(self.world, "recover", node.address.ip(), 1, &[]);
@@ -64,13 +68,26 @@ impl OfflineRecovery<'_> {
             Some(_) if self.is_corrupted => {}
             Some(Err(error)) => panic!("offline recovery fails: {error}"),
             // Without the metadata, it may be unable to determine where frames belong.
-            Some(Ok(report)) if has_metadata => self.check(&report, node, &had_marker),
+            Some(Ok(report)) if has_metadata => {
+                self.check_report(&report, &self.errors.after(earlier_errors));
+                self.check_log_starts(node, &had_marker);
+            }
             _ => {}
         }
     }
 
-    fn check(&self, report: &Report, node: &Node, had_marker: &[bool]) {
-        assert!(report.failures.is_empty() && report.incomplete == 0, "offline recovery fails: {report:?}");
+    fn check_report(&self, report: &Report, lines: &[ErrorLine]) {
+        let acknowledged_end = |line: &ErrorLine| {
+            self.model.partitions.iter().find(|it| it.name() == line.partition).map_or(0, |it| it.end)
+        };
+        let doubts = lines.iter().filter(|line| is_doubt_justified(line, acknowledged_end(line))).count();
+        assert!(
+            report.failures.is_empty() && report.incomplete <= doubts,
+            "offline recovery fails: {report:?}"
+        );
+    }
+
+    fn check_log_starts(&self, node: &Node, had_marker: &[bool]) {
         for (disk, _) in node.disks().iter().zip(had_marker).filter(|(_, had_marker)| **had_marker) {
             let starts = parse_offsets(&disk.contents(LOG_STARTS).unwrap_or_default()).unwrap_or_default();
             for partition in self.model.partitions.iter().filter(|it| it.start_min > 0) {

@@ -36,6 +36,15 @@ impl ErrorLog {
         self.lines().extract_if(.., |line| line.partition == partition).collect()
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.lines().len()
+    }
+
+    /// The lines after the first `count`, which stay in the log.
+    pub(super) fn after(&self, count: usize) -> Vec<ErrorLine> {
+        self.lines()[count..].to_vec()
+    }
+
     pub(super) fn last_text(&self) -> Option<String> {
         self.lines().last().map(|line| line.text.clone())
     }
