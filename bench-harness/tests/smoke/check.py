@@ -21,7 +21,10 @@ comparison = json.loads((directory / "comparison.json").read_text())
 check("the comparison is complete", comparison["complete"])
 check("the targets are those requested", [target["name"] for target in comparison["targets"]] == targets)
 check("each round has a run of each target", len(comparison["runs"]) == comparison["rounds"] * len(targets))
-check("there is a table", (directory / "comparison.md").read_text().count("\n|") > 10)
+table = (directory / "comparison.md").read_text()
+for row in ("runs counted", "failed", "lost", "duplicated", "reordered", "corrupted"):
+    check(f"the table has the row {row}", f"\n| {row} |" in table)
+has_valid_run = False
 check("no data is left", not (directory / "scratch").exists())
 for run in comparison["runs"]:
     name = f"round {run['round']} of {run['target']}"
@@ -33,6 +36,7 @@ for run in comparison["runs"]:
     due = result["workload"]["produce"]["rate"] * result["workload"]["duration_s"]
     # A busy host makes a run invalid, but its records must still be accounted for.
     check(f"{name} finished", result["outcome"]["kind"] in ("valid", "invalid"), result["outcome"])
+    has_valid_run |= result["outcome"]["kind"] == "valid"
     check(f"{name} sent what was due", records["sent"] >= due, records)
     check(f"{name} has everything acknowledged", records["acked"] == records["sent"] and records["failed"] == 0, records)
     check(f"{name} has everything delivered", records["delivered"] == records["acked"], records)
@@ -46,5 +50,6 @@ for run in comparison["runs"]:
     check(f"{name} records the broker's CPU time", broker and broker["user_s"] + broker["system_s"] > 0, broker)
     check(f"{name} records its broker", result["target"]["version"] and result["target"]["pid"], result["target"])
     check(f"{name} records its machine", bool(result["machine"]))
+check("the table has figures if, and only if, a run was valid", ("\n| acknowledged |" in table) == has_valid_run)
 print(f"{passed} passed, {failed} failed")
 sys.exit(failed > 0)
