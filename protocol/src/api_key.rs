@@ -252,6 +252,7 @@ api_keys! {
     DescribeSlowRequests = 32006, 0 - 0, Some(0), Broker;
     PeerHealth = 32007, 0 - 0, Some(0), Both;
     ReportLoad = 32008, 0 - 0, Some(0), Controller;
+    PollHandovers = 32009, 0 - 0, Some(0), Controller;
 }
 
 #[cfg(test)]

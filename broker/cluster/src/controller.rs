@@ -22,6 +22,7 @@ mod dir_placement;
 mod elect_leaders;
 mod election;
 mod fence_broker;
+mod handovers;
 mod log_reports;
 mod placement;
 mod proposal;
@@ -70,6 +71,8 @@ pub use create_topics::CreateTopics;
 pub use delete_topics::DeleteTopics;
 use dir_placement::DirPlacement;
 pub use fence_broker::BrokerEpoch;
+#[doc(hidden)]
+pub use handovers::SteppedElection;
 pub use log_reports::{Integrity, LogReports};
 pub use register_broker::RegisterBroker;
 pub use renew_delegation_token::RenewDelegationToken;

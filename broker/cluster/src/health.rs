@@ -2,21 +2,28 @@
 //!
 //! Every node is a [`Witness`] of a few others, and the active controller is the [`Judge`] of their reports.
 //! Both count time in ticks, and discard their evidence after a late one, so a node that was itself paused
-//! accuses nobody.
+//! accuses nobody. They share their [`thresholds`] and building blocks with the timing of replicas.
 
 use protocol::messages::peer_health_response::PeerFinding;
 
 use crate::metadata::features::PEER_HEALTH;
 use crate::metadata::{Broker, Image};
 
+mod flap_damper;
 mod judge;
 mod lease;
+mod pauses;
 #[cfg(test)]
 mod tests;
+pub mod thresholds;
+mod usual_delay;
 mod witness;
 
+pub(crate) use flap_damper::FlapDamper;
 pub use judge::{Judge, Sanction};
 pub use lease::{LeaderLease, LeaseTick};
+pub use pauses::{PauseDetector, Tick};
+pub(crate) use usual_delay::UsualDelay;
 pub use witness::{Outcome, Target, Witness};
 
 /// Something that is wrong with a node, or with the link to it.
@@ -86,14 +93,9 @@ enum PeerState {
     Silent = 2,
     LostController = 3,
     StalledVoter = 4,
+    /// It answers in time, but the witness's leaders exclude it as a slow replica.
+    SlowReplica = 5,
 }
-
-/// How often witnesses and the judge expect a tick.
-pub const TICK_MS: u64 = 100;
-/// A tick that is this late shows that the node itself was not running.
-const PAUSE_MS: u64 = 200;
-/// How long a first contact may take, with its handshakes.
-const FIRST_CONTACT_MS: u64 = 3000;
 
 /// The brokers that `node_id` checks: the two before and the two after it, in a ring ordered by id. Every
 /// broker thus has up to four witnesses, whatever the size of the cluster.

@@ -56,6 +56,11 @@ struct Follower {
 }
 
 impl Follower {
+    /// Whether it is at most one fetch behind the leader.
+    fn is_close(&self, limits: Limits, now_ms: i64) -> bool {
+        now_ms <= self.awaited_until_ms && now_ms - self.caught_up_ms <= limits.lag_max_ms
+    }
+
     /// What a follower had before it restarted or left the ISR says nothing about how close it is now.
     fn record_absence(&mut self) {
         (self.leader_end, self.awaited_until_ms) = (None, NEVER);
@@ -333,10 +338,9 @@ impl Leadership {
         if !self.has_min_isr(limits) {
             return high_watermark;
         }
-        let is_close =
-            |it: &Follower| now_ms <= it.awaited_until_ms && now_ms - it.caught_up_ms <= limits.lag_max_ms;
+
         let counts = |it: &&Follower| {
-            self.is_in_maximal_isr(it.id) || (is_close(it) && may_join(it.id, it.broker_epoch))
+            self.is_in_maximal_isr(it.id) || (it.is_close(limits, now_ms) && may_join(it.id, it.broker_epoch))
         };
         let ends = self.followers.iter().filter(counts).map(|follower| follower.end_offset);
         let reached = ends.fold(leader_end, i64::min);
@@ -364,6 +368,25 @@ impl Leadership {
     /// Whether the broker is in the committed or the proposed ISR.
     fn is_in_maximal_isr(&self, id: i32) -> bool {
         self.isr.contains(&id) || self.proposed.as_ref().is_some_and(|proposed| proposed.contains(&id))
+    }
+
+    /// Whether a follower lags although it may have reached the high watermark, because that stands still below
+    /// min.insync.replicas.
+    #[doc(hidden)]
+    pub fn has_backlog(&self, replica_id: i32, limits: Limits, now_ms: i64) -> bool {
+        !self.has_min_isr(limits) && self.follower(replica_id).is_some_and(|it| !it.is_close(limits, now_ms))
+    }
+
+    /// Whether every replica that may be elected has all records below `offset`.
+    #[doc(hidden)]
+    pub fn has_isr_reached(&self, offset: i64) -> bool {
+        self.followers.iter().all(|it| it.end_offset >= offset || !self.is_in_maximal_isr(it.id))
+    }
+
+    /// Whether a follower has fetched in this leader epoch.
+    #[doc(hidden)]
+    pub fn has_fetched(&self, replica_id: i32) -> bool {
+        self.follower(replica_id).is_some_and(|it| it.end_offset >= 0)
     }
 
     /// Proposes adding a follower to the ISR if it has caught up.

@@ -11,10 +11,12 @@ mod heartbeat;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use protocol::messages::BrokerRegistrationRequest;
 
 use crate::controller::BrokerEpoch;
+use crate::health::PauseDetector;
 use crate::machine::Uptime;
 use crate::metadata::{Broker, Image};
 use detector::FailureDetector;
@@ -29,6 +31,7 @@ pub struct BrokerSessions {
     /// The clock of the sessions. It skips the time in which this controller was stalled, because the
     /// heartbeats of that time have not been read yet.
     clock_ms: i64,
+    pauses: PauseDetector,
     role: ControllerRole,
     /// The offset of the image that the sessions were last compared with.
     image_offset: Option<i64>,
@@ -71,15 +74,18 @@ struct Session {
     shutdown_offset: Option<i64>,
 }
 
-/// The clock is read this many times per session timeout. A gap of more than two ticks is a stall.
+/// The clock is read this many times per session timeout.
 const TICKS_PER_TIMEOUT: i64 = 16;
 
 impl BrokerSessions {
     pub fn new(timeout_ms: i64, fast_failover: bool, now: Uptime) -> Self {
+        let mut pauses = PauseDetector::new(duration(tick_ms(timeout_ms)));
+        pauses.tick(duration(now.0));
         Self {
             timeout_ms,
             now,
             clock_ms: 0,
+            pauses,
             role: ControllerRole::default(),
             image_offset: None,
             sessions: BTreeMap::new(),
@@ -90,7 +96,7 @@ impl BrokerSessions {
     /// Catches up with the time, the metadata and the quorum. Call it before any other method, with the
     /// image that is passed to that method.
     pub fn update(&mut self, image: &Image, role: ControllerRole, now: Uptime) {
-        self.clock_ms += (now.0 - self.now.0).clamp(0, 2 * self.tick_ms());
+        self.clock_ms += self.pauses.tick(duration(now.0)).running.as_millis() as i64;
         self.now = now;
         if (self.role, self.image_offset) == (role, Some(image.offset)) {
             return;
@@ -114,17 +120,13 @@ impl BrokerSessions {
         }
     }
 
-    fn tick_ms(&self) -> i64 {
-        (self.timeout_ms / TICKS_PER_TIMEOUT).max(1)
-    }
-
     /// When to call [`Self::update`], [`Self::failed_broker`] and [`Self::take_probes`] again, at the latest.
     pub fn deadline(&self) -> Option<Uptime> {
         let remaining = self.sessions.values().map(|it| it.expires_ms - self.clock_ms).filter(|ms| *ms > 0);
         // A heartbeat may start a session at any time, except on a single node.
         let is_timing = self.role.active_epoch.is_some() && self.role.local_broker.is_none();
         let wait_ms = remaining.chain(is_timing.then_some(i64::MAX)).min();
-        let tick = wait_ms.map(|ms| Uptime(self.now.0 + ms.min(self.tick_ms())));
+        let tick = wait_ms.map(|ms| Uptime(self.now.0 + ms.min(tick_ms(self.timeout_ms))));
         let probe = self.detector.as_ref().and_then(|it| it.deadline(|id| is_suspect(&self.sessions, id)));
         tick.into_iter().chain(probe).min()
     }
@@ -204,6 +206,14 @@ impl BrokerSessions {
         let failure = if session.is_down { Failure::Down } else { Failure::SessionExpired };
         Some((BrokerEpoch { broker_id, broker_epoch: session.epoch }, failure))
     }
+}
+
+fn tick_ms(timeout_ms: i64) -> i64 {
+    (timeout_ms / TICKS_PER_TIMEOUT).max(1)
+}
+
+fn duration(ms: i64) -> Duration {
+    Duration::from_millis(ms.max(0).unsigned_abs())
 }
 
 fn is_unfenced(image: &Image, broker_id: i32) -> bool {

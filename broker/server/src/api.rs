@@ -87,6 +87,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod peer_health;
+mod poll_handovers;
 mod produce;
 mod push_telemetry;
 mod read_share_group_state;
@@ -349,6 +350,7 @@ const CONTROLLER_APIS: &[Api] = &[
     Api { key: ApiKey::ReportLogs, handle: |s, c, r| decoded(s, c, r, report_logs::handle) },
     Api { key: ApiKey::PeerHealth, handle: |s, c, r| decoded(s, c, r, peer_health::handle) },
     Api { key: ApiKey::ReportLoad, handle: |s, c, r| decoded(s, c, r, report_load::handle) },
+    Api { key: ApiKey::PollHandovers, handle: |s, c, r| decoded(s, c, r, poll_handovers::handle) },
     Api { key: ApiKey::DescribeActivity, handle: describe_activity::handle_on_controller },
     Api { key: ApiKey::Envelope, handle: |s, c, r| decoded(s, c, r, envelope::handle) },
 ];
@@ -522,6 +524,10 @@ mod tests {
             (
                 ApiKey::ReportLoad,
                 "Lets the controller [balance by load](../operate/cluster.md#balancing-by-load)",
+            ),
+            (
+                ApiKey::PollHandovers,
+                "Lets a leader [hand over without loss](../concepts/replication.md#planned-handovers)",
             ),
         ] {
             let (min, max) = key.versions();

@@ -1,7 +1,8 @@
-//! Connection pools from this core to the other brokers.
+//! Connection pools from this core to the other brokers. A request ends when its broker is fenced or replaced.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub(crate) enum Lane {
     SlowMarkers,
     /// Requests that measure the lag of consumer groups.
     Lag,
+    /// A follower's questions about its leader's log.
+    LeaderOffsets,
     /// Reads of the schema registry's topic.
     Schemas,
     /// Requests to share coordinators.
@@ -58,10 +61,19 @@ struct ConnectionPool {
 
 /// A connection checked out of its pool, for sending one request.
 pub(crate) struct PooledConnection {
-    broker: i32,
+    target: Target,
     pool: Rc<ConnectionPool>,
     peer: Peer,
     _permit: Permit,
+}
+
+/// A broker as the metadata had it when a request chose it.
+struct Target {
+    context: Rc<CoreContext>,
+    id: i32,
+    /// Its epoch, and whether it is fenced.
+    registration: Option<(i64, bool)>,
+    leaderships: usize,
 }
 
 /// Why a request to another broker got no response.
@@ -71,16 +83,48 @@ pub(crate) enum BrokerError {
     NoAddress(i32),
     #[error("all connections to broker {0} are busy")]
     Busy(i32),
+    #[error("broker {0} was fenced or replaced before it responded")]
+    Replaced(i32),
     #[error("{0}")]
     Peer(PeerError),
 }
 
 const POOL_SIZE_MAX: usize = 8;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a request that waits checks its target.
+const CHECK_INTERVAL: Duration = Duration::from_millis(25);
+
+impl Target {
+    fn new(context: &Rc<CoreContext>, id: i32) -> Self {
+        let image = context.image.borrow();
+        let registration = image.brokers.get(&id).map(|it| (it.epoch, it.is_fenced));
+        Self { context: context.clone(), id, registration, leaderships: image.topics.led_by(id) }
+    }
+
+    /// A sick broker that an ISR needs is not fenced, but loses its leaderships.
+    fn is_replaced(&self) -> bool {
+        let now = Self::new(&self.context, self.id);
+        let is_unfenced = matches!((self.registration, now.registration), (Some((before, _)), Some((epoch, false))) if before == epoch);
+        let is_demoted = now.leaderships < self.leaderships && self.context.health.is_sick(self.id);
+        now.registration != self.registration && !is_unfenced || is_demoted
+    }
+
+    /// Runs `work` unless the broker is replaced first.
+    async fn unless_replaced<T>(&self, work: impl Future<Output = T>) -> Result<T, BrokerError> {
+        let mut work = pin!(work);
+        while !self.is_replaced() {
+            if let Some(output) = with_timeout(CHECK_INTERVAL, &mut work).await {
+                return Ok(output);
+            }
+        }
+        Err(BrokerError::Replaced(self.id))
+    }
+}
 
 impl PooledConnection {
     pub(crate) async fn send<Q: Message, A: Message>(mut self, request: &Q) -> Result<A, BrokerError> {
-        match self.peer.send(request, REQUEST_TIMEOUT).await {
+        let sent = self.target.unless_replaced(self.peer.send(request, REQUEST_TIMEOUT)).await;
+        match sent.and_then(|response| response.map_err(BrokerError::Peer)) {
             Ok(response) => {
                 self.pool.failures.succeeded(host().now_ns());
                 self.pool.idle.borrow_mut().push(self.peer);
@@ -88,11 +132,11 @@ impl PooledConnection {
             }
             Err(error) => {
                 if let Some(lasted) = self.pool.failures.failed(host().now_ns()) {
-                    let (broker, seconds) = (self.broker, lasted.as_secs());
+                    let (broker, seconds) = (self.target.id, lasted.as_secs());
                     tracing::warn!(broker, request = Q::NAME, %error, seconds, "requests to another broker are failing");
                 }
                 self.pool.idle.take();
-                Err(BrokerError::Peer(error))
+                Err(error)
             }
         }
     }
@@ -120,12 +164,14 @@ impl BrokerConnections {
             Rc::new(ConnectionPool { idle: RefCell::default(), permits, failures: FailureStreak::default() })
         };
         let pool = self.pools.borrow_mut().entry((broker, lane)).or_insert_with(new_pool).clone();
-        let permit = with_timeout(REQUEST_TIMEOUT, pool.permits.acquire_one()).await;
+        let target = Target::new(&self.context, broker);
+        let permit =
+            target.unless_replaced(with_timeout(REQUEST_TIMEOUT, pool.permits.acquire_one())).await?;
         let permit = permit.ok_or(BrokerError::Busy(broker))?;
         let peer = pool.idle.borrow_mut().pop().filter(|peer| *peer.address() == address);
         let client_id = || format!("broker-{}", self.context.config.node_id);
         let peer = peer.unwrap_or_else(|| self.new_peer(address, client_id()));
-        Ok(PooledConnection { broker, pool, peer, _permit: permit })
+        Ok(PooledConnection { target, pool, peer, _permit: permit })
     }
 
     pub(crate) async fn send_to_broker<Q: Message, A: Message>(

@@ -52,7 +52,7 @@ pub(crate) use node::{Node, was_registered_by_millstream};
 pub use quorum_state::{Epochs, RECOVERY_EPOCH_GAP_MIN, recovered_quorum_state};
 pub(crate) use replay::ReplayedMetadata;
 pub(crate) use service::MetadataService;
-pub(crate) use voter::Voter;
+pub(crate) use voter::{Voter, handovers};
 
 /// The topic id that Kafka gives the metadata topic.
 pub(crate) const METADATA_TOPIC: Uuid = Uuid::from_u64_pair(0, 1);

@@ -28,6 +28,7 @@ pub(crate) mod log_dir;
 mod lost_cache;
 pub(crate) mod maintenance_report;
 pub(crate) mod meter;
+pub(crate) mod mismatch;
 pub(crate) mod old_log;
 pub(crate) mod open;
 pub(crate) mod partitions;
@@ -52,6 +53,7 @@ pub(crate) mod validation;
 mod waiters;
 
 use crate::placement::PartitionId;
+use append::hold::AppendGate;
 use append::queue::AppendQueue;
 use append::sequence_gaps::{RefusedBatches, RejectedBatches};
 use core_move::CoreMoveState;
@@ -93,6 +95,7 @@ pub(crate) struct Partition {
     move_state: MoveState,
     core_move: CoreMoveState,
     queued_appends: AppendQueue,
+    append_gate: AppendGate,
     /// Shared by the partitions of this core.
     refused_batches: Rc<RefusedBatches>,
     rejected_batches: RejectedBatches,
@@ -129,6 +132,7 @@ impl Partition {
             move_state: MoveState::default(),
             core_move: CoreMoveState::default(),
             queued_appends: AppendQueue::default(),
+            append_gate: AppendGate::default(),
             refused_batches,
             rejected_batches: RejectedBatches::default(),
             expansion: Expansion::default(),

@@ -26,6 +26,7 @@ use crate::tier::{Tier, await_current_image};
 mod assignments;
 mod cordons;
 mod decisions;
+mod handovers;
 pub(crate) mod integrity;
 mod isr;
 mod lease;

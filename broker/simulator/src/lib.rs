@@ -45,4 +45,5 @@ mod topology;
 mod trace;
 mod transactional;
 mod users;
+mod wide_writer;
 mod world;

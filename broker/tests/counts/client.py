@@ -22,14 +22,16 @@ def connect(port: int) -> Wire:
     return Wire(f"127.0.0.1:{port}", SCHEMAS, TIMEOUT_S)
 
 
-def create_topic(port: int) -> None:
-    topic = {"Name": TOPIC, "NumPartitions": 1, "ReplicationFactor": 1}
-    response = round_trip(connect(port), "CreateTopics", 5, {"Topics": [topic]})
+def create_topic(port: int, name: str, replicas: list[int]) -> None:
+    assignment = {"PartitionIndex": 0, "BrokerIds": replicas}
+    topic = {"Name": name, "NumPartitions": -1, "ReplicationFactor": -1, "Assignments": [assignment]}
+    response = round_trip(connect(port), "CreateTopics", 5, {"Topics": [topic], "timeoutMs": 30_000})
     assert response["Topics"][0]["ErrorCode"] == 0, response
 
 
 class Producer:
-    def __init__(self, port: int, value_bytes: int) -> None:
+    def __init__(self, port: int, value_bytes: int, topic: str = TOPIC) -> None:
+        self._topic = topic
         self._wire = connect(port)
         self._records = batches.records((None, b"v" * value_bytes))
         self._id = round_trip(self._wire, "InitProducerId", 4, {"TransactionalId": None})["ProducerId"]
@@ -42,7 +44,7 @@ class Producer:
             self._records, base_timestamp=now_ms, producer_id=self._id, producer_epoch=0, base_sequence=self._sequence
         )
         self._sequence += 1
-        topic = {"Name": TOPIC, "PartitionData": [{"Index": 0, "Records": batch}]}
+        topic = {"Name": self._topic, "PartitionData": [{"Index": 0, "Records": batch}]}
         response = round_trip(self._wire, "Produce", 11, {"Acks": -1, "TimeoutMs": 30_000, "TopicData": [topic]})
         outcome = response["Responses"][0]["PartitionResponses"][0]
         assert outcome["ErrorCode"] == 0, outcome

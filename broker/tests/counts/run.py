@@ -37,10 +37,10 @@ ROWS = ["instructions", *CALLS, "clock reads", "system calls", "wakeups", "bytes
 
 
 class Broker:
-    """A broker whose two cores each have a listener, so that connections do not migrate."""
+    """A broker with the settings in `directory`/broker.toml."""
 
-    def __init__(self, binary: Path, directory: Path, is_profiled: bool) -> None:
-        self.ports = [free_port(), free_port()]
+    def __init__(self, binary: Path, directory: Path, ports: list[int], is_profiled: bool) -> None:
+        self.ports = ports
         self._binary = binary
         self._directory = directory
         self._is_profiled = is_profiled
@@ -50,24 +50,10 @@ class Broker:
         source = Path(__file__).with_name("preload.c")
         flags = ["-O2", "-Wall", "-Werror", "-fno-builtin", "-shared", "-fPIC"]
         subprocess.run(["cc", *flags, source, "-o", preload], check=True)
-        config = directory / "broker.toml"
-        config.write_text(self._settings())
         callgrind = ["valgrind", "-q", "--tool=callgrind"]
-        command = [*(callgrind if is_profiled else []), binary, "start", "--config", config, "--data-dir", "data"]
+        command = [*(callgrind if is_profiled else []), binary, "start", "--config", "broker.toml"]
         variables = {"LD_PRELOAD": preload, "COUNTERS": self._counters, "SLOWDOWN": str(SLOWDOWN if is_profiled else 1)}
         self._process = subprocess.Popen(command, cwd=directory, env=os.environ | variables, stdout=subprocess.DEVNULL)
-
-    def _settings(self) -> str:
-        return f"""
-            reactor = 'ring'
-            listeners = 'PLAINTEXT://127.0.0.1:0'
-            listener.security.protocol.map = 'PLAINTEXT:PLAINTEXT,A:PLAINTEXT,B:PLAINTEXT'
-            [[core]]
-            listener = 'A://127.0.0.1:{self.ports[0]}'
-            [[core]]
-            listener = 'B://127.0.0.1:{self.ports[1]}'
-            partitions = ['{TOPIC}-0']
-        """
 
     def close(self) -> None:
         self._process.kill()
@@ -95,10 +81,15 @@ class Broker:
             self._dump(profile)
             counts.update(read_profile(profile, self._binary))
         else:
-            with self._counting_system_calls(counts):
-                counts.subtract(self._native_totals())
+            with self.counting_natively(counts):
                 yield
-                counts.update(self._native_totals())
+
+    @contextlib.contextmanager
+    def counting_natively(self, counts: Counter[str]) -> Iterator[None]:
+        with self._counting_system_calls(counts):
+            counts.subtract(self._native_totals())
+            yield
+            counts.update(self._native_totals())
 
     @contextlib.contextmanager
     def _counting_system_calls(self, counts: Counter[str]) -> Iterator[None]:
@@ -125,6 +116,23 @@ class Broker:
         cores = "".join((it / "status").read_text() for it in self._cores())
         wakeups = sum(map(int, re.findall(r"^voluntary_ctxt_switches:\s+(\d+)", cores, re.MULTILINE)))
         return {"clock reads": clock_reads, "bytes copied": copied_bytes, "wakeups": wakeups}
+
+
+def start_alone(binary: Path, directory: Path, is_profiled: bool) -> Broker:
+    """Each of the two cores has a listener, so that connections do not migrate."""
+    ports = [free_port(), free_port()]
+    (directory / "broker.toml").write_text(f"""
+        reactor = 'ring'
+        log.dirs = 'data'
+        listeners = 'PLAINTEXT://127.0.0.1:0'
+        listener.security.protocol.map = 'PLAINTEXT:PLAINTEXT,A:PLAINTEXT,B:PLAINTEXT'
+        [[core]]
+        listener = 'A://127.0.0.1:{ports[0]}'
+        [[core]]
+        listener = 'B://127.0.0.1:{ports[1]}'
+        partitions = ['{TOPIC}-0']
+    """)
+    return Broker(binary, directory, ports, is_profiled)
 
 
 def free_port() -> int:
@@ -168,7 +176,7 @@ def exchange(broker: Broker, producer: Producer, consumer: Consumer | None, requ
 
 def measure(broker: Broker, value_bytes: int, profiles: Path, columns: dict[str, Counter[str]]) -> None:
     broker.wait_until_listening()
-    create_topic(broker.ports[0])
+    create_topic(broker.ports[0], TOPIC, [1])
     exchange(broker, Producer(broker.ports[0], value_bytes), None, WARM_UP_REQUESTS)
     for step in ("Produce", "Delivery"):
         for place, core in PLACES.items():
@@ -192,7 +200,7 @@ def main() -> None:
     for is_profiled in (False, True):
         with (
             tempfile.TemporaryDirectory(dir=out) as directory,
-            contextlib.closing(Broker(arguments.binary.resolve(), Path(directory), is_profiled)) as broker,
+            contextlib.closing(start_alone(arguments.binary.resolve(), Path(directory), is_profiled)) as broker,
         ):
             measure(broker, arguments.value_bytes, out, columns)
     for place in PLACES:

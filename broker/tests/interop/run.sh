@@ -172,7 +172,8 @@ needs() {
     schemas) has_python && has_node && has_go ;;
     machine | released) has_python ;;
     tiering) has_python && has_aiven && { has_seaweedfs | tee "$scratch/seaweedfs"; [ -x "$weed" ] || [ "${REQUIRE:-}" != 1 ]; } ;;
-    swap | cluster | cluster-times | quorum | upgrade) has_python && has_java ;;
+    swap | cluster | quorum | upgrade) has_python && has_java ;;
+    cluster-times) has_python && has_class Pauses ;;
     mirror) KAFKA_VERSION=$connect_version has_java && has_python ;;
     secure) has_kcat && has_python && has_node && has_go && has_class Interop ;;
   esac
@@ -472,6 +473,11 @@ cluster_times() {
   for measurement in 'failover 1' 'catch-up 0.01' 'scale 30' 'steady 3'; do
     MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} --set cores=1 --set commit_log_bytes=8388608" JVM_OPTIONS= \
       limited "$cache/python/bin/python" "$here/cluster_times.py" "$scratch/cluster-times" "$here/kafka.sh" "$here/broker.sh" $measurement ours || return
+    echo "ok cluster-times: $measurement"
+  done
+  for measurement in election rolling freeze first-writes coordinators; do
+    MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} --set cores=1 --set commit_log_bytes=8388608" RATE=30 \
+      limited "$cache/python/bin/python" "$here/leader_times.py" "$scratch/leader-times-$measurement" "$here/kafka.sh" "$here/broker.sh" $measurement 3 || return
     echo "ok cluster-times: $measurement"
   done
 }

@@ -11,6 +11,8 @@ pub struct PeerHealthRequest {
     pub leaders_offset: i64,
     pub leaders: Vec<NewLeader>,
     pub peers: Vec<ObservedPeer>,
+    /// Tag 0.
+    pub cluster_id: Option<String>,
 }
 
 impl Default for PeerHealthRequest {
@@ -22,6 +24,7 @@ impl Default for PeerHealthRequest {
             leaders_offset: -1,
             leaders: Vec::new(),
             peers: Vec::new(),
+            cluster_id: None,
         }
     }
 }
@@ -41,7 +44,12 @@ impl Message for PeerHealthRequest {
         it.leaders_offset = r.i64()?;
         it.leaders = r.array(true, 37, |r| NewLeader::read(r, version))?;
         it.peers = r.array(true, 14, |r| ObservedPeer::read(r, version))?;
-        r.skip_tags()?;
+        for _ in 0..r.tag_count()? {
+            match r.tag()? {
+                (0, _) => it.cluster_id = r.nullable_string(true)?,
+                (_, bytes) => r.skip(bytes)?,
+            }
+        }
         Ok(it)
     }
 
@@ -55,7 +63,13 @@ impl Message for PeerHealthRequest {
         for it in &self.leaders { it.write(w, version)?; }
         w.array_len(Some(self.peers.len()), true)?;
         for it in &self.peers { it.write(w, version)?; }
-        w.no_tags();
+        let has_cluster_id = self.cluster_id.is_some();
+        w.unsigned_varint(u32::from(has_cluster_id));
+        if has_cluster_id {
+            let start = w.begin_tag(0);
+            w.nullable_string(self.cluster_id.as_deref(), true)?;
+            w.end_tag(start)?;
+        }
         Ok(())
     }
 }

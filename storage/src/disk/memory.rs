@@ -43,6 +43,9 @@ struct State {
     next_write: u64,
     faults: Faults,
     capacity_blocks: u64,
+    /// At least this many blocks are free. Counting them visits every file.
+    free_blocks_min: u64,
+    directory_syncs: usize,
     random: Random,
     /// The maximum number of times that an operation yields, both before it takes effect and before it
     /// returns.
@@ -82,6 +85,8 @@ impl MemoryDisk {
             next_write: 0,
             faults: Faults::default(),
             capacity_blocks: DEFAULT_CAPACITY_BYTES / BLOCK_BYTES as u64,
+            free_blocks_min: 0,
+            directory_syncs: 0,
             random: Random::new(seed),
             yields_max: 4,
             modified_ms: 0,
@@ -164,7 +169,9 @@ impl MemoryDisk {
 
     /// Sets the disk's capacity, rounded down to a multiple of the block size.
     pub fn set_capacity(&self, bytes: u64) {
-        self.state.borrow_mut().capacity_blocks = bytes / BLOCK_BYTES as u64;
+        let mut state = self.state.borrow_mut();
+        state.capacity_blocks = bytes / BLOCK_BYTES as u64;
+        state.free_blocks_min = 0;
     }
 
     /// Sets the modification time reported for all files.
@@ -219,6 +226,7 @@ impl MemoryDisk {
         let parent = state.tree.find(parent).expect("the parent directory was just created");
         state.tree.sync(parent);
         state.files.insert(node, Content::stable(data));
+        state.free_blocks_min = 0;
     }
 
     /// A file's bytes as readers see them.
@@ -287,6 +295,8 @@ impl State {
             next_write: 0,
             faults: Faults::default(),
             capacity_blocks: self.capacity_blocks,
+            free_blocks_min: 0,
+            directory_syncs: 0,
             random,
             yields_max: self.yields_max,
             forces_overlap: self.forces_overlap,
@@ -334,9 +344,13 @@ impl State {
     fn sync_dir(&mut self, path: &str) -> io::Result<()> {
         let directory = self.tree.find(path)?;
         self.tree.sync(directory);
-        let reachable = self.tree.reachable();
-        let handles = &self.handles;
-        self.files.retain(|node, _| reachable.contains(node) || handles.contains_key(node));
+        self.directory_syncs += 1;
+        if self.directory_syncs * FILES_VISITED_PER_SYNC >= self.files.len() {
+            self.directory_syncs = 0;
+            let reachable = self.tree.reachable();
+            let handles = &self.handles;
+            self.files.retain(|node, _| reachable.contains(node) || handles.contains_key(node));
+        }
         Ok(())
     }
 
@@ -346,11 +360,11 @@ impl State {
 
     fn check_capacity(&mut self, node: Node, position: u64, bytes: u64) -> io::Result<()> {
         let wanted = self.content(node).blocks_needed(position, bytes);
-        // Check a cheap upper bound first, which includes removed files.
-        let used_max = || self.files.values().map(Content::allocated_blocks).sum::<u64>();
-        if wanted > 0 && wanted + used_max() > self.capacity_blocks && wanted > self.free_blocks() {
-            return Err(io::Error::from_raw_os_error(ENOSPC));
+        if wanted > self.free_blocks_min {
+            self.free_blocks_min = self.free_blocks();
         }
+        let left = self.free_blocks_min.checked_sub(wanted);
+        self.free_blocks_min = left.ok_or_else(|| io::Error::from_raw_os_error(ENOSPC))?;
         Ok(())
     }
 
@@ -374,6 +388,7 @@ impl State {
         if let Err(error) = self.faults.check(Operation::Write, &write.path) {
             let mut random = self.random.fork();
             self.content(write.node).write_some(write.position, &write.data, &mut random);
+            self.free_blocks_min = 0;
             return Err(error);
         }
         self.check_capacity(write.node, write.position, write.data.len() as u64)?;
@@ -636,6 +651,8 @@ async fn random_delay(state: &Rc<RefCell<State>>) {
 }
 
 const DEFAULT_CAPACITY_BYTES: u64 = 1 << 40;
+/// The average cost of freeing removed files. With more files than this, not every directory fsync frees them.
+const FILES_VISITED_PER_SYNC: usize = 16;
 
 #[cfg(test)]
 mod tests;

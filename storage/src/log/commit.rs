@@ -248,13 +248,13 @@ impl Log {
 
     /// Releases the lease if frames may hold batches from `end_offset` on. Must complete before those offsets
     /// are reused.
-    pub(super) async fn revoke(&self, end_offset: i64) -> Result<(), Error> {
+    pub(super) async fn revoke(&self, end_offset: i64, syncer: &Syncer<'_>) -> Result<(), Error> {
         let is_unaffected = matches!(self.commit.lease(), LeaseState::Held(_))
             && self.commit.committer.get().is_some_and(|it| it.committed_offset.get() <= end_offset);
         if is_unaffected {
             Ok(())
         } else {
-            self.release_lease(|it| !matches!(it, LeaseState::Replaying(_)), &self.syncer()).await
+            self.release_lease(|it| !matches!(it, LeaseState::Replaying(_)), syncer).await
         }
     }
 

@@ -179,7 +179,7 @@ impl Log {
             }
             truncated.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
         }
-        self.revoke(self.durable_offset()).await?;
+        self.revoke(self.durable_offset(), &self.syncer()).await?;
         self.state.borrow_mut().has_rolled_back_data = false;
         Ok(())
     }

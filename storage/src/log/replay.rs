@@ -132,7 +132,7 @@ impl Log {
     /// Revokes frames that overtook a torn or failed write. Once appends have filled the gap before them,
     /// another replay would append them.
     async fn revoke_stranded_frames(&self) -> Result<(), Error> {
-        match self.revoke(self.end_offset()).await {
+        match self.revoke(self.end_offset(), &self.syncer()).await {
             // The log stays readable on a full disk, and the next flush retries before it writes.
             Err(error) if error.is_transient() => {
                 self.state.borrow_mut().has_rolled_back_data = true;

@@ -3,6 +3,7 @@
 //! Files are removed and truncated newest first, so that a crash at any step leaves a log without a hole. The
 //! log is then reloaded as after a crash, so that no in-memory state refers to removed data. Before any of
 //! this, the truncation is recorded for older catalogues (`recovery/truncation.rs`) and in the commit log.
+//! A change of leaders truncates many logs at once, so they share their fsyncs [in bulk](crate::bulk).
 
 use std::cmp::Reverse;
 use std::future::Future;
@@ -14,13 +15,15 @@ use super::activity::{Activity, ActivityGuard};
 use super::read::BatchValidator;
 use super::{Log, State};
 use crate::Error;
+use crate::bulk::Rank;
 use crate::catalogue::Entry;
-use crate::checkpoint::{Truncation, print_epochs, print_log_start, write_atomically};
+use crate::checkpoint::{Truncation, print_epochs, print_log_start};
 use crate::disk::{LocalFuture, Mode};
 use crate::format::{Corruption, FileState, LEADER_EPOCHS, SegmentFile, parse_segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::{SnapshotEntry, encode_snapshot};
 use crate::recovery::{Found, Recovered, recover, truncation};
+use crate::syncer::Syncer;
 
 /// The records of a log that are in an object store, as far as a replica must know them to continue.
 #[derive(Clone, Debug)]
@@ -56,14 +59,14 @@ impl Log {
             if offset < log.local_start_offset() {
                 return log.restart_at(offset.min(log.start_offset())).await;
             }
-            let _running = log.start_truncation(offset).await?;
+            let (_running, syncer) = log.start_truncation(offset).await?;
             if offset < log.end_offset() {
                 let point = log.find_truncation_point(offset).await?;
-                log.record_truncation(point.offset).await?;
+                log.record_truncation(point.offset, &syncer).await?;
                 log.invalidate_saved_start(point.offset).await?;
-                log.change_files_and_reload(log.truncate_files(&point)).await?;
+                log.change_files_and_reload(log.truncate_files(&point, &syncer)).await?;
             }
-            log.truncate_epochs().await
+            log.truncate_epochs(&syncer).await
         })
     }
 
@@ -76,8 +79,8 @@ impl Log {
                 let (start, end) = (log.start_offset(), log.end_offset());
                 return Err(Error::OutOfRange { offset, start, end });
             }
-            let _running = log.start_truncation(i64::MIN).await?;
-            log.clear(offset).await
+            let (_running, syncer) = log.start_truncation(i64::MIN).await?;
+            log.clear(offset, &syncer).await
         })
     }
 
@@ -90,16 +93,16 @@ impl Log {
         }
         epochs.truncate_start(start);
         epochs.truncate_end(end);
-        let _running = self.start_truncation(i64::MIN).await?;
-        self.clear(start).await?;
+        let (_running, syncer) = self.start_truncation(i64::MIN).await?;
+        self.clear(start, &syncer).await?;
         let file_changes = async {
-            write_atomically(&*self.disk, &self.start_path(), print_log_start(start)).await?;
+            syncer.write_atomically(&self.start_path(), print_log_start(start)).await?;
             self.write_tiered_marker().await?;
             let path = format!("{}/{LEADER_EPOCHS}", self.dir.directory());
-            write_atomically(&*self.disk, &path, print_epochs(epochs.entries())).await?;
+            syncer.write_atomically(&path, print_epochs(epochs.entries())).await?;
             self.write_snapshot(end, encode_snapshot(&producers)).await?;
             // Order: last, because recovery ignores epochs and snapshots beyond the log's end.
-            self.rename_segment(start, end).await
+            self.rename_segment(start, end, &syncer).await
         };
         self.change_files_and_reload(file_changes).await?;
         let mut state = self.state.borrow_mut();
@@ -109,23 +112,23 @@ impl Log {
     }
 
     /// Leaves an empty log that starts at `offset`.
-    async fn clear(&self, offset: i64) -> Result<(), Error> {
-        let first = self.first_file(offset).await?;
-        self.record_truncation(first.min(offset)).await?;
+    async fn clear(&self, offset: i64, syncer: &Syncer<'_>) -> Result<(), Error> {
+        let first = self.first_file(offset, syncer).await?;
+        self.record_truncation(first.min(offset), syncer).await?;
         self.invalidate_saved_start(offset).await?;
-        self.change_files_and_reload(self.replace_files(first, offset)).await?;
+        self.change_files_and_reload(self.replace_files(first, offset, syncer)).await?;
         {
             let mut state = self.state.borrow_mut();
             state.start.restart();
             state.epochs.clear();
         }
         self.save_tiered_marker().await?;
-        self.truncate_epochs().await
+        self.truncate_epochs(syncer).await
     }
 
     /// Waits for running activities, then fsyncs everything in the log's own files. Waiters for appends
     /// beyond `offset` get an error.
-    async fn start_truncation(&self, offset: i64) -> Result<ActivityGuard<'_>, Error> {
+    async fn start_truncation(&self, offset: i64) -> Result<(ActivityGuard<'_>, Syncer<'_>), Error> {
         let fail_waiters =
             || self.waiters.fail(offset, false, &Error::Fenced("the log is being truncated".to_owned()));
         // Order: fail the waiters first, so that a flush in flight cannot acknowledge data that is about to
@@ -136,8 +139,11 @@ impl Log {
         let running = self.start(Activity::Truncate).await?;
         fail_waiters();
         self.flush_to_segments().await?;
+        // Writes with acks=all wait for this replica.
+        let syncer = self.bulk_syncer(Rank::First).await;
+        self.sync_written(&syncer).await?;
         self.sync_durable().await?;
-        self.fenced().map_or(Ok(running), Err)
+        self.fenced().map_or(Ok((running, syncer)), Err)
     }
 
     /// Runs `file_changes` and reloads the log. A failure fences the log, and the next open recovers from
@@ -176,25 +182,25 @@ impl Log {
 
     /// Ensures that neither a catalogue nor a commit log restores data from `offset` on. That data is all in
     /// the log's own files, so nothing is lost if the truncation then does not happen.
-    async fn record_truncation(&self, offset: i64) -> Result<(), Error> {
+    async fn record_truncation(&self, offset: i64, syncer: &Syncer<'_>) -> Result<(), Error> {
         let truncation = Truncation { offset, end_offset: self.end_offset() };
-        truncation::record(&*self.disk, &self.dir.directory(), truncation).await?;
+        truncation::record(syncer, &self.dir.directory(), truncation).await?;
         self.truncate_journal(offset).await?;
-        self.revoke(offset).await
+        self.revoke(offset, syncer).await
     }
 
-    async fn truncate_files(&self, point: &TruncationPoint) -> Result<(), Error> {
+    async fn truncate_files(&self, point: &TruncationPoint, syncer: &Syncer<'_>) -> Result<(), Error> {
         let is_kept_type = |file| matches!(file, SegmentFile::Log | SegmentFile::Snapshot);
         let is_kept = |base_offset, file| {
             base_offset < point.segment || (base_offset == point.segment && is_kept_type(file))
         };
-        self.remove_all_but(is_kept).await?;
-        self.truncate_segment(point.segment, point.position).await
+        self.remove_all_but(is_kept, syncer).await?;
+        self.truncate_segment(point.segment, point.position, syncer).await
     }
 
     /// The base offset of the oldest segment with a file. If there is none, creates one at `offset`.
-    async fn first_file(&self, offset: i64) -> Result<i64, Error> {
-        self.ensure_directory(&self.syncer()).await?;
+    async fn first_file(&self, offset: i64, syncer: &Syncer<'_>) -> Result<i64, Error> {
+        self.ensure_directory(syncer).await?;
         let files = self.files().await?;
         if let Some((first, _)) = files.iter().rfind(|(_, file)| *file == SegmentFile::Log) {
             return Ok(*first);
@@ -206,10 +212,10 @@ impl Log {
 
     /// Empties the first segment and renames it to `offset`, so that some file always records where the log
     /// continues.
-    async fn replace_files(&self, first: i64, offset: i64) -> Result<(), Error> {
+    async fn replace_files(&self, first: i64, offset: i64, syncer: &Syncer<'_>) -> Result<(), Error> {
         let is_kept_type = |file| matches!(file, SegmentFile::Log | SegmentFile::Snapshot);
-        self.remove_all_but(|base_offset, file| base_offset == first && is_kept_type(file)).await?;
-        self.truncate_segment(first, 0).await?;
+        self.remove_all_but(|base_offset, file| base_offset == first && is_kept_type(file), syncer).await?;
+        self.truncate_segment(first, 0, syncer).await?;
         // Order: a tiered log that still has its epochs may continue from here, and needs its producers.
         let epochs = format!("{}/{LEADER_EPOCHS}", self.dir.directory());
         for path in [epochs, self.path(first, SegmentFile::Snapshot)] {
@@ -218,18 +224,18 @@ impl Log {
                 _ => {}
             }
         }
-        self.rename_segment(first, offset).await
+        self.rename_segment(first, offset, syncer).await
     }
 
     /// Durably gives an empty segment another base offset.
-    async fn rename_segment(&self, from: i64, to: i64) -> Result<(), Error> {
+    async fn rename_segment(&self, from: i64, to: i64, syncer: &Syncer<'_>) -> Result<(), Error> {
         let directory = self.dir.directory();
         let failed = |error| Error::io(&directory, error);
         if from != to {
             let (from, to) = (self.path(from, SegmentFile::Log), self.path(to, SegmentFile::Log));
             self.disk.rename(&from, &to).await.map_err(failed)?;
         }
-        self.disk.sync_dir(&directory).await.map_err(failed)
+        syncer.sync_dir(&directory).await
     }
 
     /// Lists the segment files, newest segment first, with each `.log` before its auxiliary files.
@@ -244,7 +250,11 @@ impl Log {
         Ok(files)
     }
 
-    async fn remove_all_but(&self, is_kept: impl Fn(i64, SegmentFile) -> bool) -> Result<(), Error> {
+    async fn remove_all_but(
+        &self,
+        is_kept: impl Fn(i64, SegmentFile) -> bool,
+        syncer: &Syncer<'_>,
+    ) -> Result<(), Error> {
         // Order: changes to a directory become durable in order, so a crash leaves no hole in the log.
         for (base_offset, file) in self.files().await? {
             if !is_kept(base_offset, file) {
@@ -252,14 +262,15 @@ impl Log {
                 self.disk.remove(&path).await.map_err(|error| Error::io(&path, error))?;
             }
         }
-        let directory = self.dir.directory();
-        self.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error))
+        syncer.sync_dir(&self.dir.directory()).await
     }
 
-    async fn truncate_segment(&self, base_offset: i64, bytes: u32) -> Result<(), Error> {
+    async fn truncate_segment(&self, base_offset: i64, bytes: u32, syncer: &Syncer<'_>) -> Result<(), Error> {
         let path = self.path(base_offset, SegmentFile::Log);
         let file = self.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
-        self.truncate_and_sync(&*file, bytes).await.map_err(|error| Error::io(&path, error))
+        let failed = |error| Error::io(&path, error);
+        file.truncate(u64::from(bytes)).await.map_err(failed)?;
+        self.run_fsync(syncer.sync_file(&*file, &path)).await.map_err(failed)
     }
 
     /// Reloads the log's state from its files.
@@ -286,7 +297,7 @@ impl Log {
 
     /// Kafka: also removes an epoch that starts at the log end offset. Its leader never wrote in it, and the
     /// next leader's batches at that offset may have an older epoch.
-    async fn truncate_epochs(&self) -> Result<(), Error> {
+    async fn truncate_epochs(&self, syncer: &Syncer<'_>) -> Result<(), Error> {
         let needs_save = {
             let mut state = self.state.borrow_mut();
             let end_offset = state.end.offset();
@@ -294,7 +305,7 @@ impl Log {
             state.epochs_changed && state.is_on_disk()
         };
         // Order: save now, because recovery trusts the file over the batches that are appended next.
-        if needs_save { self.save_epochs(&self.syncer()).await } else { Ok(()) }
+        if needs_save { self.save_epochs(syncer).await } else { Ok(()) }
     }
 }
 

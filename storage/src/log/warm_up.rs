@@ -20,6 +20,13 @@ impl Log {
         self.bulk.is_some() && !self.state.borrow().is_warm
     }
 
+    /// Whether appends become durable only after files are created or prepared.
+    #[doc(hidden)]
+    #[inline]
+    pub fn needs_file_work(&self) -> bool {
+        self.is_cold() || self.lacks_file(self.state.borrow().active().base_offset)
+    }
+
     /// Counts as a flush that makes nothing durable, and fails like one. Do not cancel the future.
     pub(crate) async fn warm_up(&self) {
         let queue = self.bulk.as_ref().expect("a cold log has a queue");

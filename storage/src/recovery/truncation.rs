@@ -7,21 +7,24 @@
 
 use crate::Error;
 use crate::catalogue::{Entry, RecoveryPoint};
-use crate::checkpoint::{
-    Truncation, parse_truncations, print_truncations, read_small_file, write_atomically,
-};
+use crate::checkpoint::{Truncation, parse_truncations, print_truncations, read_small_file};
 use crate::disk::Disk;
 use crate::format::TRUNCATED;
+use crate::syncer::Syncer;
 
 /// Durably records a truncation. Must be called before any file is truncated.
-pub(crate) async fn record(disk: &dyn Disk, directory: &str, truncation: Truncation) -> Result<(), Error> {
+pub(crate) async fn record(
+    syncer: &Syncer<'_>,
+    directory: &str,
+    truncation: Truncation,
+) -> Result<(), Error> {
     // Merge with the previous record, because a catalogue from before that truncation may still exist.
-    let last = read(disk, directory).await?.unwrap_or(truncation);
+    let last = read(syncer.disk(), directory).await?.unwrap_or(truncation);
     let both = Truncation {
         offset: truncation.offset.min(last.offset),
         end_offset: truncation.end_offset.max(last.end_offset),
     };
-    write_atomically(disk, &format!("{directory}/{TRUNCATED}"), print_truncations(&[both])).await
+    syncer.write_atomically(&format!("{directory}/{TRUNCATED}"), print_truncations(&[both])).await
 }
 
 /// Returns the part of a catalogue entry that can be trusted.

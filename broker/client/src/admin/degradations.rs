@@ -40,7 +40,7 @@ impl Degradation {
     pub fn of(findings: &BTreeSet<Finding>) -> Vec<Self> {
         let is_verdict = |it: &&Finding| it.witness.is_none_or(|witness| witness == it.node);
         let verdicts: BTreeMap<_, _> =
-            findings.iter().rev().filter(is_verdict).map(|it| (it.node, it.cause)).collect();
+            findings.iter().rev().filter(is_verdict).map(|it| (it.node, *it)).collect();
         let mut witnesses = BTreeMap::<_, Vec<i32>>::new();
         // A verdict on a node explains what is observed on its links.
         for it in findings.iter().filter(|it| !verdicts.contains_key(&it.node)) {
@@ -49,20 +49,21 @@ impl Degradation {
             }
         }
         let observed = witnesses.into_iter().map(|((node, cause), ids)| Self::observed(node, cause, &ids));
-        verdicts.into_iter().map(|(node, cause)| Self::of_node(node, cause)).chain(observed).collect()
+        verdicts.into_values().map(Self::of_node).chain(observed).collect()
     }
 
     pub fn code(&self) -> &'static str {
         if self.node.is_some() { "node_degraded" } else { "link_degraded" }
     }
 
-    fn of_node(node: i32, cause: Cause) -> Self {
+    fn of_node(Finding { node, witness, cause }: Finding) -> Self {
         let what = match cause {
             Cause::Silent => "has stopped responding to the other nodes",
             Cause::Unreachable => "cannot be reached by the other brokers",
             Cause::Slow => "is slow to respond to the other nodes",
             Cause::NoController => "has lost contact with the active controller",
             Cause::StalledReplica => "has a stalled disk",
+            Cause::SlowReplica if witness.is_none() => "is slow to replicate from the other brokers",
             Cause::SlowReplica => "has a slow disk",
         };
         Self { node: Some(node), message: format!("node {node} {what}") }
@@ -74,7 +75,7 @@ impl Degradation {
         let message = match cause {
             Cause::Silent | Cause::Unreachable => format!("the link from {peers} to node {node} is broken"),
             Cause::Slow => format!("the link from {peers} to node {node} is slow"),
-            Cause::NoController => return Self::of_node(node, cause),
+            Cause::NoController => return Self::of_node(Finding { node, witness: None, cause }),
             Cause::StalledReplica => format!("node {node} has stopped replicating from {peers}"),
             Cause::SlowReplica => format!("node {node} is slow to replicate from {peers}"),
         };

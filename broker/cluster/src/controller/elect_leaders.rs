@@ -13,8 +13,8 @@ use super::{ApiError, Controller};
 use crate::machine::Decision;
 use crate::metadata::{Broker, MetadataRecord, NO_LEADER, Partition, Topic};
 
-/// Kafka: the most elections in one periodic decision, so that other commands are not delayed.
-const PERIODIC_ELECTIONS_MAX: usize = 1000;
+/// The most planned elections in one decision, so that other commands are not delayed. Kafka has the same limit.
+pub(super) const ELECTIONS_PER_STEP: usize = 1000;
 
 impl Controller {
     pub fn elect_leaders(
@@ -151,7 +151,7 @@ impl Controller {
     }
 }
 
-fn is_needed(partition: &Partition, election: Election) -> bool {
+pub(super) fn is_needed(partition: &Partition, election: Election) -> bool {
     match election {
         Election::Preferred => partition.replicas.first() != Some(&partition.leader),
         _ => partition.leader == NO_LEADER,
@@ -171,7 +171,7 @@ fn no_candidate(election: Election) -> ApiError {
 }
 
 fn bounded(mut changes: impl Iterator<Item = MetadataRecord>) -> Decision<MetadataRecord, bool> {
-    let records = changes.by_ref().take(PERIODIC_ELECTIONS_MAX).collect();
+    let records = changes.by_ref().take(ELECTIONS_PER_STEP).collect();
     Decision { records, reply: changes.next().is_some() }
 }
 

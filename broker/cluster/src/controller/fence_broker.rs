@@ -64,16 +64,24 @@ impl Controller {
     ) -> Result<(), ApiError> {
         let BrokerEpoch { broker_id, broker_epoch } = *command;
         self.check_broker_epoch(broker_id, broker_epoch)?;
-        if !self.image.brokers[&broker_id].is_in_controlled_shutdown {
-            emit(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
-                broker_id,
-                broker_epoch,
-                in_controlled_shutdown: 1,
-                ..BrokerRegistrationChangeRecord::default()
-            }));
-        }
-        self.remove_from_isrs(broker_id).for_each(emit);
+        self.controlled_shutdown_record(command)
+            .into_iter()
+            .chain(self.remove_from_isrs(broker_id))
+            .for_each(emit);
         Ok(())
+    }
+
+    /// `None` if the controlled shutdown of this registered broker has started.
+    pub(super) fn controlled_shutdown_record(&self, broker: &BrokerEpoch) -> Option<MetadataRecord> {
+        let BrokerEpoch { broker_id, broker_epoch } = *broker;
+        let change = BrokerRegistrationChangeRecord {
+            broker_id,
+            broker_epoch,
+            in_controlled_shutdown: 1,
+            ..Default::default()
+        };
+        let has_started = self.image.brokers[&broker_id].is_in_controlled_shutdown;
+        (!has_started).then_some(MetadataRecord::BrokerRegistrationChange(change))
     }
 
     pub(super) fn remove_from_isrs(&self, broker: i32) -> impl Iterator<Item = MetadataRecord> {

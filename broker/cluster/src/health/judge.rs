@@ -2,11 +2,13 @@
 //! report is complete, so the next controller reaches them again at once.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use protocol::messages::PeerHealthRequest;
 use protocol::messages::peer_health_request::ObservedPeer;
 
-use super::{Cause, FIRST_CONTACT_MS, Finding, PAUSE_MS, PeerState, TICK_MS, takes_part};
+use super::thresholds::{MISSING, NOTICE, REPORT_LIFETIME, SILENCE_MAX, TICK, WITNESSES_MIN};
+use super::{Cause, Finding, FlapDamper, PeerState, Tick, takes_part};
 use crate::metadata::Image;
 
 #[derive(Debug, Default)]
@@ -31,35 +33,24 @@ struct Member {
     epoch: i64,
     is_active: bool,
     /// The age of its last report.
-    report_age_ms: Option<u64>,
+    report_age: Option<Duration>,
     /// For how long it has not reported while most brokers have.
-    missing_ms: u64,
+    missing_for: Duration,
     peers: Vec<ObservedPeer>,
     finds_controller_slow: bool,
     /// What the current reports show.
     evidence: Option<Cause>,
-    /// Outlasts the evidence by `hold_ms`.
+    /// Outlasts the evidence by the damper's hold.
     verdict: Option<Cause>,
-    hold_ms: u64,
+    damper: FlapDamper,
     /// The time since there was evidence.
-    healthy_ms: u64,
-    sanction_in_ms: u64,
+    healthy_for: Duration,
+    sanction_in: Duration,
 }
 
 const PEERS_MAX: usize = 4;
-/// One witness cannot tell a sick peer from a broken link.
-const WITNESSES_MIN: usize = 2;
-/// A broker reports every two ticks.
-const MISSING_MS: u64 = 4 * TICK_MS;
-const REPORT_LIFETIME_MS: u64 = 1000;
-/// Leaders learn of a verdict before the demotion, or they would readmit the broker at once.
-const NOTICE_MS: u64 = 2 * TICK_MS;
 /// A sick broker can gain partitions, such as those of a new topic.
-const REPETITION_MS: u64 = 1000;
-const HOLD_MIN_MS: u64 = 1000;
-const HOLD_MAX_MS: u64 = 60_000;
-/// After this long without evidence, the hold starts from its minimum again.
-const PROBATION_MS: u64 = 300_000;
+const REPETITION: Duration = Duration::from_secs(1);
 
 impl Judge {
     pub fn new(image: &Image) -> Self {
@@ -68,16 +59,16 @@ impl Judge {
         judge
     }
 
-    /// Advances the time by one tick, which came `late_ms` after it was due.
-    pub fn tick(&mut self, image: &Image, late_ms: u64) {
+    /// Advances the time by one tick.
+    pub fn tick(&mut self, image: &Image, Tick { was_paused, .. }: Tick) {
         self.update_members(image);
         self.members.values_mut().for_each(Member::advance);
-        let hears_most = self.is_majority(|it| it.report_age_ms.is_some_and(|age_ms| age_ms < MISSING_MS));
-        let was_paused = late_ms >= PAUSE_MS;
+        let hears_most = self.is_majority(|it| it.report_age.is_some_and(|age| age < MISSING));
+
         for member in self.members.values_mut() {
             let is_expected = member.is_active && hears_most && !was_paused;
-            member.missing_ms = if is_expected { member.missing_ms + TICK_MS } else { 0 };
-            if was_paused || !member.is_active || member.report_age_ms > Some(REPORT_LIFETIME_MS) {
+            member.missing_for = if is_expected { member.missing_for + TICK } else { Duration::ZERO };
+            if was_paused || !member.is_active || member.report_age > Some(REPORT_LIFETIME) {
                 (member.peers, member.finds_controller_slow) = (Vec::new(), false);
             }
         }
@@ -91,7 +82,7 @@ impl Judge {
         };
         let peers = &report.peers[..report.peers.len().min(PEERS_MAX)];
         let is_news = member.peers != peers || member.evidence.is_some();
-        (member.report_age_ms, member.missing_ms) = (Some(0), 0);
+        (member.report_age, member.missing_for) = (Some(Duration::ZERO), Duration::ZERO);
         member.finds_controller_slow = report.is_controller_slow;
         if is_news {
             member.peers = peers.to_vec();
@@ -116,7 +107,7 @@ impl Judge {
     pub fn take_sanction(&mut self) -> Option<Sanction> {
         let sick = self.members.iter().filter(|(_, it)| it.verdict.is_some()).map(|(id, _)| *id).collect();
         let (&broker_id, member) = self.members.iter_mut().find(|(_, it)| it.is_due())?;
-        member.sanction_in_ms = REPETITION_MS;
+        member.sanction_in = REPETITION;
         Some(Sanction { broker_id, broker_epoch: member.epoch, cause: member.evidence?, sick })
     }
 
@@ -174,24 +165,24 @@ impl Judge {
 
 impl Member {
     fn advance(&mut self) {
-        self.report_age_ms = self.report_age_ms.map(|it| it + TICK_MS);
-        self.sanction_in_ms = self.sanction_in_ms.saturating_sub(TICK_MS);
+        self.report_age = self.report_age.map(|it| it + TICK);
+        self.sanction_in = self.sanction_in.saturating_sub(TICK);
         // Nobody checks a fenced broker, so its hold starts when it is back.
         if self.is_active || self.verdict != Some(Cause::Silent) {
-            self.healthy_ms += TICK_MS;
+            self.healthy_for += TICK;
         }
-        self.verdict.take_if(|_| self.healthy_ms > self.hold_ms);
+        self.verdict.take_if(|_| self.healthy_for > self.damper.hold());
     }
 
     /// Takes what each of its witnesses says.
     fn weigh(&self, states: &[i8]) -> Option<Cause> {
         let count = |state: PeerState| states.iter().filter(|it| **it == state as i8).count();
         let is_agreed = |witnesses: usize| witnesses >= WITNESSES_MIN && 2 * witnesses > states.len();
-        let (silent, is_missing) = (count(PeerState::Silent), self.missing_ms >= MISSING_MS);
+        let (silent, is_missing) = (count(PeerState::Silent), self.missing_for >= MISSING);
         // After an election, a healthy broker needs some time to find this controller. A stalled one cannot.
-        let (is_lost, is_stuck) = match self.report_age_ms {
+        let (is_lost, is_stuck) = match self.report_age {
             Some(_) => (is_missing, is_missing),
-            None => (self.missing_ms >= FIRST_CONTACT_MS, true),
+            None => (self.missing_for >= SILENCE_MAX, true),
         };
         if is_agreed(silent) {
             Some(if is_missing && silent == states.len() { Cause::Silent } else { Cause::Unreachable })
@@ -199,23 +190,26 @@ impl Member {
             || is_stuck && count(PeerState::StalledVoter) > 0
         {
             Some(Cause::NoController)
+        } else if is_agreed(silent + count(PeerState::Slow)) {
+            Some(Cause::Slow)
         } else {
-            is_agreed(silent + count(PeerState::Slow)).then_some(Cause::Slow)
+            // A witness that leads none of its busy partitions has no opinion.
+            (count(PeerState::SlowReplica) >= WITNESSES_MIN).then_some(Cause::SlowReplica)
         }
     }
 
     fn convict(&mut self, cause: Cause) {
         if self.verdict.is_none() {
-            let doubled_ms = if self.healthy_ms < PROBATION_MS { 2 * self.hold_ms } else { 0 };
-            (self.hold_ms, self.sanction_in_ms) = (doubled_ms.clamp(HOLD_MIN_MS, HOLD_MAX_MS), NOTICE_MS);
+            self.damper.record_failure(self.healthy_for.saturating_sub(self.damper.hold()));
+            self.sanction_in = NOTICE;
         }
         if self.verdict.replace(cause) != Some(cause) && cause == Cause::Silent {
-            self.sanction_in_ms = 0;
+            self.sanction_in = Duration::ZERO;
         }
-        self.healthy_ms = 0;
+        self.healthy_for = Duration::ZERO;
     }
 
     fn is_due(&self) -> bool {
-        self.evidence.is_some() && self.sanction_in_ms == 0
+        self.evidence.is_some() && self.sanction_in.is_zero()
     }
 }

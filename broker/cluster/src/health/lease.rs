@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use super::witness::SILENCE_MS;
-use super::{PAUSE_MS, TICK_MS};
+use super::thresholds::{LEASE_TERM, TICK, VERDICT_DELAY};
 
 /// All times are readings of the monotonic clock.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +38,7 @@ impl Default for LeaderLease {
 
 impl LeaderLease {
     /// How often to call [`Self::renew`].
-    pub const TICK: Duration = Duration::from_millis(TICK_MS);
+    pub const TICK: Duration = TICK;
 
     /// Whether the lease has been held without interruption from `start_ns` until now.
     #[inline]
@@ -56,8 +55,8 @@ impl LeaderLease {
     /// Only metadata ends a lapse, because the mere passing of time does not show who leads.
     pub fn renew(&mut self, tick: LeaseTick, now_ns: u64) {
         let has_expired = now_ns >= self.expires_ns;
-        self.expires_ns = tick.sent_ns + TERM_MS * NS_PER_MS;
-        let has_verdict = |woke_ns| tick.metadata_as_of_ns >= Some(woke_ns + VERDICT_MS * NS_PER_MS);
+        self.expires_ns = tick.sent_ns + LEASE_TERM.as_nanos() as u64;
+        let has_verdict = |woke_ns| tick.metadata_as_of_ns >= Some(woke_ns + VERDICT_DELAY.as_nanos() as u64);
         self.state = match self.state {
             State::Held { .. } if has_expired => State::Lapsed { since_ns: now_ns, last_woke_ns: now_ns },
             State::Lapsed { since_ns, .. } if has_expired => State::Lapsed { since_ns, last_woke_ns: now_ns },
@@ -69,15 +68,11 @@ impl LeaderLease {
     }
 }
 
-const NS_PER_MS: u64 = 1_000_000;
-const TERM_MS: u64 = 400;
-/// The time for the last reports of a pause to reach the controller, and for its verdict to be committed.
-const VERDICT_MS: u64 = 2000;
-const _: () = assert!(TICK_MS + PAUSE_MS <= TERM_MS && TERM_MS < SILENCE_MS);
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const NS_PER_MS: u64 = 1_000_000;
 
     fn covers(lease: &LeaderLease, start_ms: u64, now_ms: u64) -> bool {
         lease.covers(start_ms * NS_PER_MS, now_ms * NS_PER_MS)
@@ -111,7 +106,7 @@ mod tests {
             let mut lease = LeaderLease::default();
             assert_eq!([0, 1000, 5000].map(|now_ms| tick(&mut lease, now_ms, None)), [true, false, false]);
             assert_eq!(lease.lapsed_for(5000 * NS_PER_MS), Some(Duration::from_secs(4)));
-            let mut times_ms = (5100..60_000_u64).step_by(TICK_MS as usize);
+            let mut times_ms = (5100..60_000_u64).step_by(TICK.as_millis() as usize);
             assert_eq!(times_ms.find(|it| tick(&mut lease, *it, it.checked_sub(age_ms))), end_ms);
             assert!(
                 !covers(&lease, 0, end_ms.unwrap_or(60_000)),

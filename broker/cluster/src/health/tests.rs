@@ -1,10 +1,13 @@
+use std::time::Duration;
+
 use protocol::ids::Uuid;
 use protocol::messages::peer_health_request::ObservedPeer;
 use protocol::messages::{
     ConfigRecord, PartitionRecord, PeerHealthRequest, PeerHealthResponse, RegisterBrokerRecord, TopicRecord,
 };
 
-use super::PeerState::{Healthy, LostController, Silent, Slow, StalledVoter};
+use super::PeerState::{Healthy, LostController, Silent, Slow, SlowReplica, StalledVoter};
+use super::thresholds::TICK;
 use super::*;
 use crate::controller::{Controller, Settings};
 use crate::metadata::features::FEATURES;
@@ -14,6 +17,10 @@ const EPOCH: i64 = 7;
 const NEVER: u64 = 1_000_000;
 /// When faults begin.
 const FAULT_MS: u64 = 4000;
+
+fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
 
 fn apply(controller: &mut Controller, records: impl IntoIterator<Item = MetadataRecord>) {
     for record in records {
@@ -59,25 +66,28 @@ fn accusation(
     faulty: fn(u64) -> [u64; 2],
     late: fn(u64) -> u64,
 ) -> Option<(u64, i32, PeerState)> {
-    let (mut witness, mut in_flight) = (Witness::new(1, tolerance_ms), Vec::<(Target, u64, u64)>::new());
+    let (mut witness, mut in_flight) = (Witness::new(1, ms(tolerance_ms)), Vec::<(Target, u64, u64)>::new());
     witness.watch(&[2, 3].map(|id| Target::Broker { id, epoch: EPOCH }), 0);
-    for now_ms in (1..300).map(|tick| tick * TICK_MS) {
+    let mut pauses = PauseDetector::new(TICK);
+    let mut clock = Duration::ZERO;
+    for now_ms in (1..300).map(|tick| tick * TICK.as_millis() as u64) {
         let since_ms = now_ms.checked_sub(FAULT_MS);
         for (target, _, round_trip_ms) in
             in_flight.extract_if(.., |(_, sent_ms, trip_ms)| *sent_ms + *trip_ms < now_ms)
         {
             witness.record(
                 target,
-                Outcome::Answered { response: &PeerHealthResponse::default(), round_trip_ms },
+                Outcome::Answered { response: &PeerHealthResponse::default(), round_trip: ms(round_trip_ms) },
             );
         }
-        for target in witness.tick(since_ms.map_or(0, late)) {
+        clock += TICK + ms(since_ms.map_or(0, late));
+        for target in witness.tick(pauses.tick(clock)) {
             if witness.start_request(target, false) {
                 in_flight.push((target, now_ms, since_ms.map_or(usual, faulty)[target.id() as usize - 2]));
             }
         }
         for state in [Silent, Slow] {
-            if let Some(peer) = witness.observations().iter().find(|it| it.state == state as i8) {
+            if let Some(peer) = witness.observations(&[]).iter().find(|it| it.state == state as i8) {
                 return Some((since_ms.unwrap_or(0), peer.broker_id, state));
             }
         }
@@ -111,16 +121,16 @@ fn a_witness_that_was_paused_starts_again_and_with_more_patience() {
 #[test]
 fn a_controller_that_never_answered_is_not_replaced_early() {
     for (has_answered, expected) in [(false, None), (true, Some(5))] {
-        let (mut witness, target) = (Witness::new(1, 10), Target::Controller { id: 2, epoch: 5 });
+        let (mut witness, target) = (Witness::new(1, ms(10)), Target::Controller { id: 2, epoch: 5 });
         witness.watch(&[target], 0);
         if has_answered {
             witness.record(
                 target,
-                Outcome::Answered { response: &PeerHealthResponse::default(), round_trip_ms: 1 },
+                Outcome::Answered { response: &PeerHealthResponse::default(), round_trip: ms(1) },
             );
         }
         assert!(witness.start_request(target, false));
-        (0..40).for_each(|_| _ = witness.tick(0));
+        (0..40).for_each(|_| _ = witness.tick(Tick::default()));
         assert_eq!((witness.has_lost_controller(), witness.silent_controller()), (true, expected));
     }
 }
@@ -139,7 +149,7 @@ fn round(judge: &mut Judge, image: &Image, missing: &[i32], complaints: &[Compla
         let peers = neighbors(image, node_id).map(Target::id).map(observe).collect();
         judge.record(&PeerHealthRequest { node_id, broker_epoch: EPOCH, peers, ..Default::default() });
     }
-    judge.tick(image, 0);
+    judge.tick(image, Tick::default());
 }
 
 /// The sanctions that are due after half a second.
@@ -160,6 +170,7 @@ fn a_verdict_needs_witnesses_that_agree_on_a_minority() {
         assert_eq!(sanctions(3, is_new, &[3], &both(Silent)), [(3, Cause::Silent)]);
         assert_eq!(sanctions(3, is_new, &[], &both(Silent)), [(3, Cause::Unreachable)]);
         assert_eq!(sanctions(3, is_new, &[], &both(Slow)), [(3, Cause::Slow)]);
+        assert_eq!(sanctions(3, is_new, &[], &both(SlowReplica)), [(3, Cause::SlowReplica)]);
         assert_eq!(sanctions(3, is_new, &[3], &both(StalledVoter)), [(3, Cause::NoController)]);
     }
     assert_eq!(sanctions(3, false, &[3], &[(2, 3, LostController)]), [(3, Cause::NoController)]);
@@ -168,6 +179,8 @@ fn a_verdict_needs_witnesses_that_agree_on_a_minority() {
     assert_eq!(sanctions(3, false, &[3], &[(1, 3, Silent)]), [], "one witness reaches it");
     assert_eq!(sanctions(3, false, &[2, 3], &[(1, 3, LostController)]), [], "the controller is cut off");
     assert_eq!(sanctions(5, false, &[], &both(Silent)), [], "two of four witnesses reach it");
+    assert_eq!(sanctions(5, false, &[], &both(SlowReplica)), [(3, Cause::SlowReplica)]);
+    assert_eq!(sanctions(3, false, &[], &[(1, 3, SlowReplica)]), [], "the leader may be at fault");
     let most = [(1, 3, Slow), (2, 3, Slow), (1, 2, Slow), (3, 2, Slow)];
     assert_eq!(sanctions(3, false, &[], &most), []);
 }

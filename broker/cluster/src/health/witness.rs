@@ -4,11 +4,16 @@
 //! fault of this node's own network, is evidence against none.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use protocol::messages::PeerHealthResponse;
 use protocol::messages::peer_health_request::ObservedPeer;
 
-use super::{FIRST_CONTACT_MS, PAUSE_MS, PeerState, TICK_MS};
+use super::thresholds::{
+    SILENCE, SILENCE_FACTOR, SILENCE_MAX, SILENCE_PER_PARTITION, SLOW_LINK_FACTOR, SLOWNESS, TICK,
+    TICKS_PER_CHECK,
+};
+use super::{PeerState, Tick, UsualDelay};
 
 /// The other end of a link: one incarnation of a broker, or the active controller of one epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +27,7 @@ pub enum Target {
 pub enum Outcome<'a> {
     Answered {
         response: &'a PeerHealthResponse,
-        round_trip_ms: u64,
+        round_trip: Duration,
     },
     Unanswered,
     /// The node runs, but rejects this one's credentials.
@@ -34,14 +39,12 @@ pub enum Outcome<'a> {
 #[derive(Debug)]
 pub struct Witness {
     node_id: i32,
-    tolerance_ms: u64,
+    tolerance: Duration,
     /// The shortest wait that can be silence.
-    silence_ms: u64,
+    silence: Duration,
     links: BTreeMap<Target, Link>,
     /// The usual round trips to former neighbors, by id. A slow one may be fenced and unfenced.
-    former: BTreeMap<i32, (Target, Option<f64>)>,
-    /// How late this node's own ticks were.
-    lateness: Window,
+    former: BTreeMap<i32, (Target, UsualDelay)>,
     ticks: u64,
 }
 
@@ -51,15 +54,15 @@ struct Link {
     /// The request in flight renews a login.
     is_logging_in: bool,
     /// How long to send nothing.
-    backoff_ms: u64,
+    backoff: Duration,
     /// The time since the oldest unanswered request.
-    waiting_ms: Option<u64>,
+    waiting: Option<Duration>,
     /// The part of it in which another node answered.
-    confirmed_ms: u64,
+    confirmed: Duration,
     /// The last round trip, and what the peer said of itself.
-    answer: Option<(u64, PeerState)>,
+    answer: Option<(Duration, PeerState)>,
     delays: Window,
-    usual_ms: Option<f64>,
+    usual: UsualDelay,
     /// The wait is too long, whatever the other links do.
     is_overdue: bool,
     is_silent: bool,
@@ -68,20 +71,11 @@ struct Link {
 
 /// One value for each of the latest ticks.
 #[derive(Debug, Default)]
-struct Window(VecDeque<u64>);
+struct Window(VecDeque<Duration>);
 
-const TICKS_PER_REQUEST: u64 = 2;
-const WINDOW_TICKS: usize = 30;
-/// Five ticks, also with the default tolerance.
-pub(super) const SILENCE_MS: u64 = 450;
-/// Some work on all partitions holds a healthy node's core.
-const PARTITIONS_PER_MS: u64 = 200;
-/// A wait is silence only at this multiple of the delays that are common at the time.
-const SILENCE_FACTOR: u64 = 3;
-/// The usual round trip follows a lasting change in about this many ticks.
-const ADAPTATION_TICKS: f64 = 512.0;
-const RETRY_BACKOFF_MAX_MS: u64 = 1000;
-const DENIAL_BACKOFF_MS: u64 = 30_000;
+const WINDOW_TICKS: usize = (SLOWNESS.as_millis() / TICK.as_millis()) as usize;
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
+const DENIAL_BACKOFF: Duration = Duration::from_secs(30);
 
 impl Target {
     pub fn id(self) -> i32 {
@@ -96,62 +90,71 @@ impl Target {
 }
 
 impl Witness {
-    pub fn new(node_id: i32, tolerance_ms: u64) -> Self {
-        let (links, former, lateness) = Default::default();
-        Self { node_id, tolerance_ms, silence_ms: SILENCE_MS, links, former, lateness, ticks: 0 }
+    pub fn new(node_id: i32, tolerance: Duration) -> Self {
+        Self {
+            node_id,
+            tolerance,
+            silence: SILENCE,
+            links: BTreeMap::new(),
+            former: BTreeMap::new(),
+            ticks: 0,
+        }
     }
 
     /// Checks these targets from now on, in a cluster of this many partitions.
     pub fn watch(&mut self, targets: &[Target], partitions: usize) {
-        self.silence_ms = SILENCE_MS + partitions as u64 / PARTITIONS_PER_MS;
+        self.silence = SILENCE + SILENCE_PER_PARTITION * u32::try_from(partitions).unwrap_or(u32::MAX);
         self.links.retain(|target, link| {
             let is_kept = targets.contains(target);
             if !is_kept && !target.is_controller() {
-                self.former.insert(target.id(), (*target, link.usual_ms));
+                self.former.insert(target.id(), (*target, link.usual));
             }
             is_kept
         });
         for target in targets {
             self.links.entry(*target).or_insert_with(|| {
                 let former = self.former.get(&target.id()).filter(|(it, _)| it == target);
-                Link { usual_ms: former.and_then(|(_, usual_ms)| *usual_ms), ..Link::default() }
+                Link { usual: former.map(|(_, usual)| *usual).unwrap_or_default(), ..Link::default() }
             });
         }
     }
 
-    /// Advances the time by one tick, which came `late_ms` after it was due. Returns whom to send a request.
-    pub fn tick(&mut self, late_ms: u64) -> Vec<Target> {
+    /// Advances the time by one tick. Returns whom to send a request.
+    pub fn tick(&mut self, tick: Tick) -> Vec<Target> {
         self.ticks += 1;
-        self.lateness.push(late_ms);
-        self.links.values_mut().for_each(|link| link.advance(late_ms >= PAUSE_MS));
+        self.links.values_mut().for_each(|link| link.advance(tick.was_paused));
         let mut targets: Vec<Target> = self.links.keys().copied().collect();
-        targets.iter().for_each(|target| self.assess(*target));
-        if !self.ticks.is_multiple_of(TICKS_PER_REQUEST) {
+        targets.iter().for_each(|target| self.assess(*target, tick.lateness));
+        if !self.ticks.is_multiple_of(TICKS_PER_CHECK.into()) {
             // A witness of a fault also needs the verdict soon.
             targets.retain(|it| it.is_controller() && self.has_complaint());
         }
         targets
     }
 
-    fn assess(&mut self, target: Target) {
-        let (tolerance_ms, link) = (self.tolerance_ms, &self.links[&target]);
-        let limit_ms = 2 * link.usual_ms.unwrap_or(0.0).ceil() as u64 + tolerance_ms;
-        let is_delayed = link.delay_ms() > Some(limit_ms);
-        let needs_reference = is_delayed || link.waiting_ms.is_some();
+    fn assess(&mut self, target: Target, lateness: Duration) {
+        let (tolerance, link) = (self.tolerance, &self.links[&target]);
+        let limit = SLOW_LINK_FACTOR * link.usual.get().unwrap_or_default() + tolerance;
+        let is_delayed = link.delay() > Some(limit);
+        let needs_reference = is_delayed || link.waiting.is_some();
         let references = self.others(target).filter(|it| needs_reference && it.is_answering());
-        let reference_ms = references.map(|it| it.delays.max()).min();
+        let reference = references.map(|it| it.delays.max()).min();
         let link = self.links.get_mut(&target).expect("the target is watched");
-        if let Some(waiting_ms) = link.waiting_ms {
-            let common_ms = reference_ms.unwrap_or(0).max(self.lateness.max());
-            let patience_ms = link.patience_ms(common_ms).max(self.silence_ms) + tolerance_ms;
-            link.confirmed_ms = (link.confirmed_ms + reference_ms.map_or(0, |_| TICK_MS)).min(waiting_ms);
-            link.is_overdue |= waiting_ms >= patience_ms;
-            link.is_silent |= link.confirmed_ms >= patience_ms;
+        if let Some(waiting) = link.waiting {
+            let common = reference.unwrap_or_default().max(lateness);
+            let patience = link.patience(common).max(self.silence) + tolerance;
+            link.confirmed = (link.confirmed + reference.map_or(Duration::ZERO, |_| TICK)).min(waiting);
+            link.is_overdue |= waiting >= patience;
+            link.is_silent |= link.confirmed >= patience;
         }
         let stands_out =
-            |reference_ms: u64| link.delays.min() > limit_ms.max(2 * reference_ms + tolerance_ms);
-        link.is_slow = is_delayed && (link.is_slow || reference_ms.is_some_and(stands_out));
-        link.learn(limit_ms);
+            |reference: Duration| link.delays.min() > limit.max(SLOW_LINK_FACTOR * reference + tolerance);
+        link.is_slow = is_delayed && (link.is_slow || reference.is_some_and(stands_out));
+        if let Some(delay) = link.delay()
+            && !link.is_slow
+        {
+            link.usual.learn(if link.usual.get().is_some() { delay.min(limit) } else { delay }, TICK);
+        }
     }
 
     /// The links that lead neither to the target's node nor to this one.
@@ -162,10 +165,10 @@ impl Witness {
 
     /// Returns whether a request may be sent now. If so, its outcome must be [recorded](Self::record).
     pub fn start_request(&mut self, target: Target, needs_login: bool) -> bool {
-        let is_ready = |link: &&mut Link| !link.is_in_flight && link.backoff_ms == 0;
+        let is_ready = |link: &&mut Link| !link.is_in_flight && link.backoff.is_zero();
         let Some(link) = self.links.get_mut(&target).filter(is_ready) else { return false };
-        (link.is_in_flight, link.is_logging_in) = (true, needs_login && link.waiting_ms.is_none());
-        link.waiting_ms.get_or_insert(0);
+        (link.is_in_flight, link.is_logging_in) = (true, needs_login && link.waiting.is_none());
+        link.waiting.get_or_insert_default();
         true
     }
 
@@ -173,28 +176,33 @@ impl Witness {
         let Some(link) = self.links.get_mut(&target) else { return };
         link.is_in_flight = false;
         match outcome {
-            Outcome::Answered { response, round_trip_ms } => {
+            Outcome::Answered { response, round_trip } => {
                 let state = match (response.is_voter_stalled, response.has_lost_controller) {
                     (true, _) => PeerState::StalledVoter,
                     (false, true) => PeerState::LostController,
                     (false, false) => PeerState::Healthy,
                 };
-                (link.answer, link.waiting_ms) = (Some((round_trip_ms, state)), None);
+                (link.answer, link.waiting) = (Some((round_trip, state)), None);
                 link.restart_wait();
             }
             Outcome::Unanswered => {
-                link.backoff_ms = (link.waiting_ms.unwrap_or(0) / 4).min(RETRY_BACKOFF_MAX_MS)
+                link.backoff = (link.waiting.unwrap_or_default() / 4).min(RETRY_BACKOFF_MAX)
             }
-            Outcome::Denied => *link = Link { backoff_ms: DENIAL_BACKOFF_MS, ..Link::default() },
-            Outcome::Unwanted => *link = Link { backoff_ms: u64::MAX, ..Link::default() },
+            Outcome::Denied => *link = Link { backoff: DENIAL_BACKOFF, ..Link::default() },
+            Outcome::Unwanted => *link = Link { backoff: Duration::MAX, ..Link::default() },
         }
     }
 
-    /// The report for the controller. It leaves out a peer whose state is in doubt.
-    pub fn observations(&self) -> Vec<ObservedPeer> {
+    /// The report for the controller, given the brokers that this one's leaders find slow. It leaves out a peer
+    /// whose state is in doubt.
+    pub fn observations(&self, slow_replicas: &[i32]) -> Vec<ObservedPeer> {
         let observe = |(target, link): (&Target, &Link)| {
             let Target::Broker { id, epoch } = *target else { return None };
-            Some(ObservedPeer { broker_id: id, broker_epoch: epoch, state: link.state()? as i8 })
+            let state = match link.state() {
+                None | Some(PeerState::Healthy) if slow_replicas.contains(&id) => PeerState::SlowReplica,
+                state => state?,
+            };
+            Some(ObservedPeer { broker_id: id, broker_epoch: epoch, state: state as i8 })
         };
         self.links.iter().filter_map(observe).collect()
     }
@@ -225,45 +233,34 @@ impl Witness {
 
 impl Link {
     fn advance(&mut self, was_paused: bool) {
-        self.backoff_ms = self.backoff_ms.saturating_sub(TICK_MS);
-        self.waiting_ms = self.waiting_ms.map(|it| it + TICK_MS);
+        self.backoff = self.backoff.saturating_sub(TICK);
+        self.waiting = self.waiting.map(|it| it + TICK);
         if was_paused {
             self.restart_wait();
         }
-        if let Some(delay_ms) = self.delay_ms() {
-            self.delays.push(delay_ms);
+        if let Some(delay) = self.delay() {
+            self.delays.push(delay);
         }
     }
 
     fn restart_wait(&mut self) {
-        (self.waiting_ms, self.confirmed_ms) = (self.waiting_ms.map(|_| 0), 0);
+        (self.waiting, self.confirmed) = (self.waiting.map(|_| Duration::ZERO), Duration::ZERO);
         (self.is_overdue, self.is_silent) = (false, false);
     }
 
     /// The last round trip, or the current wait if that is longer.
-    fn delay_ms(&self) -> Option<u64> {
-        self.answer.map(|(round_trip_ms, _)| round_trip_ms.max(self.waiting_ms.unwrap_or(0)))
+    fn delay(&self) -> Option<Duration> {
+        self.answer.map(|(round_trip, _)| round_trip.max(self.waiting.unwrap_or_default()))
     }
 
     fn is_answering(&self) -> bool {
-        self.answer.is_some_and(|(round_trip_ms, _)| self.waiting_ms.unwrap_or(0) <= 2 * round_trip_ms)
+        self.answer.is_some_and(|(round_trip, _)| self.waiting.unwrap_or_default() <= 2 * round_trip)
     }
 
-    fn patience_ms(&self, common_ms: u64) -> u64 {
+    fn patience(&self, common: Duration) -> Duration {
         match self.answer.filter(|_| !self.is_logging_in) {
-            Some((round_trip_ms, _)) => (SILENCE_FACTOR * common_ms.max(round_trip_ms)).min(FIRST_CONTACT_MS),
-            None => FIRST_CONTACT_MS,
-        }
-    }
-
-    /// The usual round trip starts as the best of the first window, so a distant node is never slow.
-    fn learn(&mut self, limit_ms: u64) {
-        let Some(delay_ms) = self.delay_ms().filter(|_| !self.is_slow) else { return };
-        let usual_ms = self.usual_ms.get_or_insert(delay_ms as f64);
-        if self.delays.is_full() {
-            *usual_ms += (delay_ms.min(limit_ms) as f64 - *usual_ms) / ADAPTATION_TICKS;
-        } else {
-            *usual_ms = usual_ms.min(delay_ms as f64);
+            Some((round_trip, _)) => (SILENCE_FACTOR * common.max(round_trip)).min(SILENCE_MAX),
+            None => SILENCE_MAX,
         }
     }
 
@@ -277,7 +274,7 @@ impl Link {
 }
 
 impl Window {
-    fn push(&mut self, value: u64) {
+    fn push(&mut self, value: Duration) {
         if self.is_full() {
             self.0.pop_front();
         }
@@ -289,11 +286,11 @@ impl Window {
     }
 
     /// Zero until the window is full.
-    fn min(&self) -> u64 {
-        self.0.iter().copied().min().filter(|_| self.is_full()).unwrap_or(0)
+    fn min(&self) -> Duration {
+        self.0.iter().copied().min().filter(|_| self.is_full()).unwrap_or_default()
     }
 
-    fn max(&self) -> u64 {
-        self.0.iter().copied().max().unwrap_or(0)
+    fn max(&self) -> Duration {
+        self.0.iter().copied().max().unwrap_or_default()
     }
 }

@@ -4,24 +4,21 @@
 //! All times are monotonic microseconds.
 
 use std::collections::BTreeMap;
-
-use protocol::backoff::Backoff;
+use std::time::Duration;
 
 use super::NEVER;
-use crate::health::Cause;
+use crate::health::thresholds::{
+    COMMON_DELAY_MAX, COMMON_DELAY_PERIOD, EVIDENCE_LIFETIME, REPLICA_TICK, SAMPLE_WEIGHT_MAX,
+    SHARED_STALL_SPREAD, SLOW_REPLICA_FACTOR, SLOWNESS, micros,
+};
+use crate::health::{Cause, FlapDamper, PauseDetector, UsualDelay};
 
 /// The histories of the brokers that have `fast_failover`, including this one.
 #[derive(Debug)]
 pub struct Histories {
     brokers: BTreeMap<i32, History>,
     tolerance_us: i64,
-    ticked_us: i64,
-    /// Since when no tick has been late.
-    running_since_us: i64,
-    /// Until when the brokers may be occupied with new partitions, each in its own order.
-    busy_until_us: i64,
-    /// Until when to wait for the followers to start on another new partition.
-    starting_until_us: i64,
+    pauses: PauseDetector,
     /// How long the fastest ISR members have recently taken, and when that was last sampled.
     common: (i64, i64),
 }
@@ -31,7 +28,7 @@ pub struct Histories {
 pub(super) struct History {
     broker_epoch: i64,
     /// How long it takes to store an append when it is healthy.
-    usual_us: Option<i64>,
+    usual: UsualDelay,
     /// It has given up a leadership, so its first samples may not show what is usual.
     is_suspect: bool,
     /// The time for which its samples were slow, less the time for which they were not.
@@ -43,8 +40,8 @@ pub(super) struct History {
     /// The longest recent wait for it, and when that was seen.
     peak: (i64, i64),
     exclusion: Option<Cause>,
-    backoff_until_us: i64,
-    strikes: u32,
+    held_until_us: i64,
+    damper: FlapDamper,
 }
 
 /// How long one append took to become durable on a replica, and on enough other ISR members.
@@ -60,10 +57,7 @@ impl Histories {
         Self {
             brokers: BTreeMap::new(),
             tolerance_us,
-            ticked_us: NEVER,
-            running_since_us: NEVER,
-            busy_until_us: NEVER,
-            starting_until_us: NEVER,
+            pauses: PauseDetector::new(REPLICA_TICK),
             common: (0, NEVER),
         }
     }
@@ -84,24 +78,22 @@ impl Histories {
         }
     }
 
-    /// Allows for the work that one new partition, leader or log causes. It adds up to a grace only in bulk.
-    pub fn allow_for_setup(&mut self, now_us: i64) {
-        self.busy_until_us = (self.busy_until_us.max(now_us) + SETUP_US).min(now_us + BUSY_US_MAX);
-    }
-
-    /// Call when the number of new partitions that an ISR member has yet to fetch changes. The grace thus lasts
-    /// for as long as bulk work advances, however slow the machine.
-    pub fn set_starting(&mut self, partitions: usize, now_us: i64) {
-        self.starting_until_us = now_us + (partitions as i64 * START_US).min(START_US_MAX);
-    }
-
-    /// Call every [`TICK_US`] while any replica is awaited. After a late tick all waits count from zero,
-    /// because what the replicas sent meanwhile has not been read.
-    pub fn tick(&mut self, now_us: i64) {
-        if now_us - self.ticked_us > LATE_TICK_US {
-            self.running_since_us = now_us;
+    /// Call when a follower first fetches a partition in a leader epoch. The replicas that have yet to start are
+    /// awaited for as long as their broker makes such progress, however slow the machine.
+    pub fn record_start(&mut self, id: i32, now_us: i64) {
+        if let Some(history) = self.brokers.get_mut(&id) {
+            history.progressed_us = now_us;
         }
-        self.ticked_us = now_us;
+    }
+
+    /// Call every [`REPLICA_TICK`] while any replica is awaited. After a pause, all waits count from zero.
+    pub fn tick(&mut self, now_us: i64) {
+        self.pauses.tick(duration(now_us));
+    }
+
+    /// Call when no replica is awaited any more.
+    pub fn stop_ticking(&mut self) {
+        self.pauses.stop();
     }
 
     /// Records a wait for a broker that no stopwatch sees. It is no witness against a similar wait.
@@ -123,6 +115,12 @@ impl Histories {
         history.exclusion
     }
 
+    /// The brokers that are excluded, and whose replicas are still slow.
+    pub fn slow_brokers(&self, now_us: i64) -> Vec<i32> {
+        let is_slow = |it: &History| it.exclusion == Some(Cause::SlowReplica) && it.is_slow(now_us);
+        self.brokers.iter().filter(|(_, it)| is_slow(it)).map(|(id, _)| *id).collect()
+    }
+
     pub(super) fn get(&self, id: i32) -> Option<&History> {
         self.brokers.get(&id)
     }
@@ -136,23 +134,20 @@ impl Histories {
     }
 
     pub(super) fn running_since_us(&self) -> i64 {
-        self.running_since_us
-    }
-
-    pub(super) fn is_busy(&self, now_us: i64) -> bool {
-        now_us < self.busy_until_us.max(self.starting_until_us)
+        micros(self.pauses.running_since())
     }
 
     /// The delay that the replicas have recently had in common, which grows with the load.
     pub(super) fn common_delay_us(&self, now_us: i64) -> i64 {
         let (delay_us, sampled_us) = self.common;
-        if now_us - sampled_us < EVIDENCE_US { delay_us } else { 0 }
+        if now_us - sampled_us < micros(EVIDENCE_LIFETIME) { delay_us } else { 0 }
     }
 
     fn record_common_delay(&mut self, sample_us: i64, now_us: i64) {
         let (delay_us, weight_us) =
-            (self.common_delay_us(now_us), (now_us - self.common.1).min(WEIGHT_US_MAX));
-        let change_us = (sample_us.min(COMMON_US_MAX) - delay_us) * weight_us / COMMON_PERIOD_US;
+            (self.common_delay_us(now_us), (now_us - self.common.1).min(micros(SAMPLE_WEIGHT_MAX)));
+        let change_us =
+            (sample_us.min(micros(COMMON_DELAY_MAX)) - delay_us) * weight_us / micros(COMMON_DELAY_PERIOD);
         self.common = (delay_us + change_us, now_us);
     }
 
@@ -160,28 +155,32 @@ impl Histories {
     /// replica yields far more samples while it is fast.
     pub(super) fn record_sample(&mut self, id: i32, sample: Sample, now_us: i64) -> bool {
         // Smaller steps would be lost to rounding.
-        if sample.is_member && now_us - self.common.1 >= TICK_US {
+        if sample.is_member && now_us - self.common.1 >= micros(REPLICA_TICK) {
             self.record_common_delay(sample.others_us, now_us);
         }
-        let is_busy = self.is_busy(now_us);
+
         let Some(it) = self.brokers.get_mut(&id) else { return false };
         it.expire(now_us);
         // A replica that is outside the ISR for another reason is catching up.
         if !sample.is_member && it.exclusion.is_none() {
             return false;
         }
-        let weight_us = (now_us - it.sampled_us).clamp(0, WEIGHT_US_MAX);
+        let weight_us = (now_us - it.sampled_us).clamp(0, micros(SAMPLE_WEIGHT_MAX));
         it.sampled_us = now_us;
-        let usual_us = it.usual_us.unwrap_or(if it.is_suspect { 0 } else { sample.own_us });
-        let is_slow = sample.own_us > SLOW_FACTOR * sample.others_us.max(usual_us) + self.tolerance_us;
+        let usual_us = it.usual_us().unwrap_or(if it.is_suspect { 0 } else { sample.own_us });
+        let exceeds =
+            |delay_us: i64| sample.own_us > i64::from(SLOW_REPLICA_FACTOR) * delay_us + self.tolerance_us;
+        // A leader that is throttled reads one follower's fetch before a break, and the other's after it.
+        let lateness = || self.pauses.lateness_since(duration(now_us - sample.own_us), duration(now_us));
+        let is_slow = exceeds(sample.others_us.max(usual_us)) && exceeds(micros(lateness()));
         if !is_slow {
             it.slow_us = (it.slow_us - weight_us).max(0);
             if sample.is_member {
-                it.learn(sample.own_us, weight_us);
+                it.usual.learn(duration(sample.own_us), duration(weight_us));
             }
-        } else if !is_busy {
-            it.slow_us = (it.slow_us + weight_us).min(SLOW_US);
-            if it.slow_us == SLOW_US {
+        } else {
+            it.slow_us = (it.slow_us + weight_us).min(micros(SLOWNESS));
+            if it.slow_us == micros(SLOWNESS) {
                 it.exclude(Cause::SlowReplica, now_us);
             }
         }
@@ -193,7 +192,7 @@ impl History {
     fn new(broker_epoch: i64) -> Self {
         Self {
             broker_epoch,
-            usual_us: None,
+            usual: UsualDelay::default(),
             is_suspect: false,
             slow_us: 0,
             sampled_us: NEVER,
@@ -201,32 +200,34 @@ impl History {
             stalled_us: NEVER,
             peak: (0, NEVER),
             exclusion: None,
-            backoff_until_us: NEVER,
-            strikes: 0,
+            held_until_us: NEVER,
+            damper: FlapDamper::default(),
         }
     }
 
     pub(super) fn usual_us(&self) -> Option<i64> {
-        self.usual_us
+        self.usual.get().map(micros)
     }
 
-    /// When any of its replicas last stored something.
+    /// When any of its replicas last started or stored something.
     pub(super) fn progressed_us(&self) -> i64 {
         self.progressed_us
     }
 
     pub(super) fn is_stalled(&self, now_us: i64) -> bool {
-        now_us - self.stalled_us < EVIDENCE_US
+        now_us - self.stalled_us < micros(EVIDENCE_LIFETIME)
     }
 
     pub(super) fn is_slow(&self, now_us: i64) -> bool {
-        self.exclusion.is_some() && self.slow_us > SLOW_US / 2 && now_us - self.sampled_us < EVIDENCE_US
+        self.exclusion.is_some()
+            && self.slow_us > micros(SLOWNESS) / 2
+            && now_us - self.sampled_us < micros(EVIDENCE_LIFETIME)
     }
 
     /// The longest that any partition has recently waited for this broker.
     pub(super) fn peak_wait_us(&self, now_us: i64) -> i64 {
         let (wait_us, seen_us) = self.peak;
-        if now_us - seen_us < PEAK_US { wait_us } else { 0 }
+        if now_us - seen_us < micros(SHARED_STALL_SPREAD) { wait_us } else { 0 }
     }
 
     pub(super) fn record_wait(&mut self, wait_us: i64, now_us: i64) {
@@ -245,27 +246,20 @@ impl History {
         self.stalled_us = now_us;
     }
 
-    fn learn(&mut self, own_us: i64, weight_us: i64) {
-        let usual_us = self.usual_us.get_or_insert(own_us);
-        let period_us = if own_us < *usual_us { USUAL_FALL_US } else { USUAL_RISE_US };
-        *usual_us += (own_us - *usual_us) * weight_us / period_us;
-    }
-
     fn exclude(&mut self, cause: Cause, now_us: i64) {
         if self.exclusion.replace(cause).is_none() {
-            let forgiven = (now_us - self.backoff_until_us).max(0) / STRIKE_US;
-            let strikes = self.strikes.saturating_sub(u32::try_from(forgiven).unwrap_or(u32::MAX));
-            self.backoff_until_us = now_us + READMISSION.delay(strikes, 0).as_micros() as i64;
-            self.strikes = (strikes + 1).min(STRIKES_MAX);
+            self.damper.record_failure(duration(now_us - self.held_until_us));
+            self.held_until_us = now_us + micros(self.damper.hold());
         }
     }
 
     fn has_recovered(&self, now_us: i64) -> bool {
-        now_us >= self.backoff_until_us && (self.slow_us == 0 || now_us - self.sampled_us >= EVIDENCE_US)
+        now_us >= self.held_until_us
+            && (self.slow_us == 0 || now_us - self.sampled_us >= micros(EVIDENCE_LIFETIME))
     }
 
     fn expire(&mut self, now_us: i64) {
-        if now_us - self.sampled_us >= EVIDENCE_US {
+        if now_us - self.sampled_us >= micros(EVIDENCE_LIFETIME) {
             self.slow_us = 0;
         }
         if self.has_recovered(now_us) && !self.is_stalled(now_us) {
@@ -274,34 +268,6 @@ impl History {
     }
 }
 
-pub const TICK_US: i64 = 25_000;
-const LATE_TICK_US: i64 = 150_000;
-
-const SETUP_US: i64 = 1000;
-const BUSY_US_MAX: i64 = 30_000_000;
-/// How long followers may start on no new partition: for each that is outstanding, and at most.
-const START_US: i64 = 20_000;
-const START_US_MAX: i64 = 10_000_000;
-
-const SLOW_FACTOR: i64 = 3;
-/// A broker is slow once its slow samples outweigh the others by this much.
-const SLOW_US: i64 = 3_000_000;
-/// So that no verdict rests on fewer than six samples.
-const WEIGHT_US_MAX: i64 = SLOW_US / 6;
-/// Without writes there is no new evidence, and the old expires after this long.
-const EVIDENCE_US: i64 = 5_000_000;
-/// Brokers that share a stall may emerge from it this far apart.
-const PEAK_US: i64 = 2_000_000;
-
-/// The time constants of the usual delay. It rises slowly, so that a gradual decline does not become usual.
-const USUAL_FALL_US: i64 = 1_000_000;
-const USUAL_RISE_US: i64 = 600_000_000;
-/// The time constant and the limit of the common delay.
-const COMMON_PERIOD_US: i64 = 2_000_000;
-const COMMON_US_MAX: i64 = 500_000;
-
-const READMISSION: Backoff = Backoff::from_millis(1000, 60_000);
-/// With this many the backoff has reached its limit.
-const STRIKES_MAX: u32 = 6;
-/// One strike is forgiven in this time.
-const STRIKE_US: i64 = 60_000_000;
+fn duration(us: i64) -> Duration {
+    Duration::from_micros(us.max(0).unsigned_abs())
+}

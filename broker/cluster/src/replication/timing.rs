@@ -5,9 +5,13 @@
 //! it and keep nobody waiting themselves. It is *slow* if its broker persistently takes several times as long
 //! as they do, and as it used to. Either verdict is only an ISR proposal, so safety does not depend on it.
 
-use super::history::{Histories, Sample, TICK_US};
+use super::history::{Histories, Sample};
 use super::{IsrProposal, Leadership, Limits};
 use crate::health::Cause;
+use crate::health::thresholds::{
+    COLD_STALL, FOLLOWER_STALL, KNOWN_STALL, LEADER_STALL, SCATTER_FACTOR, STALL_FACTOR, WITNESSES_MIN,
+    micros,
+};
 
 /// The timing of one partition on its leader. It is empty until the leader epoch has uncommitted records.
 #[derive(Debug, Default)]
@@ -122,7 +126,7 @@ impl Stopwatch {
         }
         let stalled = self.members().find(|it| {
             let is_leader = it.id == leadership.node_id;
-            let stall_us = if is_leader { LEADER_STALL_US } else { STALL_US };
+            let stall_us = if is_leader { micros(LEADER_STALL) } else { micros(FOLLOWER_STALL) };
             (!is_leader || disk_stalls) && self.is_stalled(it, stall_us, needed, histories, now_us)
         });
         let (broker_id, cause) = match stalled {
@@ -146,8 +150,9 @@ impl Stopwatch {
     /// member that can leave only if this follower replaces it.
     pub fn needs(&self, id: i32, leadership: &Leadership, limits: Limits, now_us: i64) -> bool {
         let end_offset = leadership.follower(id).map_or(-1, |it| it.end_offset);
-        let stalled =
-            self.members().filter(|it| it.end_offset < end_offset && it.wait_us(now_us) >= STALL_US);
+        let stalled = self
+            .members()
+            .filter(|it| it.end_offset < end_offset && it.wait_us(now_us) >= micros(FOLLOWER_STALL));
         leadership.isr.len() < witnesses_needed(limits) + stalled.count()
     }
 
@@ -180,9 +185,6 @@ impl Stopwatch {
             (replica.is_member, replica.end_offset) = (is_member, end_offset);
             if end_offset < log.appended && replica.waiting_since_us.is_none() {
                 replica.waiting_since_us = Some(now_us);
-                if is_member && !replica.is_warm {
-                    histories.allow_for_setup(now_us);
-                }
             }
         }
     }
@@ -225,17 +227,18 @@ impl Stopwatch {
         let Some(history) = histories.get(replica.id) else { return false };
         let wait_us = replica.wait_us(now_us).min(now_us - histories.running_since_us());
         let (wait_us, stall_us) = if history.is_stalled(now_us) {
-            (wait_us, KNOWN_STALL_US)
-        } else if histories.is_busy(now_us) || wait_us < SCATTER_FACTOR * histories.common_delay_us(now_us) {
+            (wait_us, micros(KNOWN_STALL))
+        } else if wait_us < i64::from(SCATTER_FACTOR) * histories.common_delay_us(now_us) {
             return false;
         } else if replica.is_warm && history.usual_us().is_some() {
             (wait_us, stall_us)
         } else {
             // Its log may be in a queue of logs to open, or its broker far away.
-            (wait_us.min(now_us - history.progressed_us()), COLD_STALL_US)
+            (wait_us.min(now_us - history.progressed_us()), micros(COLD_STALL))
         };
         let is_far_beyond = |other_us: i64| {
-            wait_us >= (other_us + stall_us).max(STALL_FACTOR * other_us) + histories.tolerance_us()
+            wait_us
+                >= (other_us + stall_us).max(i64::from(STALL_FACTOR) * other_us) + histories.tolerance_us()
         };
         let is_witness = |it: &&Replica| {
             let waited_us = histories.get(it.id).map(|of| of.peak_wait_us(now_us).max(it.wait_us(now_us)));
@@ -247,7 +250,7 @@ impl Stopwatch {
     fn is_slow(&self, replica: &Replica, needed: usize, histories: &Histories, now_us: i64) -> bool {
         let is_witness = |it: &&Replica| {
             it.end_offset >= replica.end_offset
-                && it.wait_us(now_us) < STALL_US
+                && it.wait_us(now_us) < micros(FOLLOWER_STALL)
                 && histories.get(it.id).is_some_and(|history| !history.is_slow(now_us))
         };
         replica.is_slow
@@ -266,19 +269,6 @@ fn witnesses_needed(limits: Limits) -> usize {
     limits.isr_min.max(WITNESSES_MIN)
 }
 
-const WITNESSES_MIN: usize = 2;
-
-/// Longer than a hiccup of 0.3 s, and short enough for the controller to commit the change within 0.5 s.
-const STALL_US: i64 = 350_000;
-/// A new leader disturbs every client of the partition.
-const LEADER_STALL_US: i64 = 1_500_000;
-/// For a replica's first records. A follower may be opening the log, or in a fetch backoff of a second.
-const COLD_STALL_US: i64 = 2_000_000;
-/// For a broker that has stalled on another partition, and has stored nothing since.
-const KNOWN_STALL_US: i64 = 2 * TICK_US;
-const STALL_FACTOR: i64 = 4;
-/// Under overload, single waits scatter this far beyond the delay that all replicas share.
-const SCATTER_FACTOR: i64 = 16;
 /// The pause after a refusal. Apache Kafka's controller always refuses to remove the leader.
 const RETRY_US: i64 = 5_000_000;
 

@@ -26,7 +26,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<PeerHe
     }
     let is_report = caller.controller.is_some();
     let answering = shard.context.mailbox.on_unmetered(0, move |checker: &Rc<HealthChecker>| {
-        Box::pin(ready(if is_report { checker.answer_report(&body) } else { checker.answer_peer(&body) }))
+        Box::pin(ready(checker.answer(&body, is_report)))
     });
     Reply::Later(Box::pin(async move { header.reply(&answering.await) }))
 }

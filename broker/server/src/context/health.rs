@@ -10,6 +10,8 @@ pub(crate) struct Health {
     verdicts: RefCell<Verdicts>,
     /// The brokers that this core's leaders keep out of their ISRs.
     excluded: RefCell<BTreeMap<i32, Cause>>,
+    /// Core 0 only: the brokers that each core's leaders find slow.
+    slow_replicas: RefCell<BTreeMap<usize, Vec<i32>>>,
 }
 
 /// What core 0 has learned from the active controller.
@@ -21,7 +23,12 @@ pub(crate) struct Verdicts {
 
 impl Health {
     pub(super) fn new(node_id: i32) -> Self {
-        Self { node_id, verdicts: RefCell::default(), excluded: RefCell::default() }
+        Self {
+            node_id,
+            verdicts: RefCell::default(),
+            excluded: RefCell::default(),
+            slow_replicas: RefCell::default(),
+        }
     }
 
     /// Whether the controller has demoted or fenced the broker early, and its backoff has not ended.
@@ -51,6 +58,15 @@ impl Health {
             Some(cause) => self.excluded.borrow_mut().insert(broker_id, cause),
             None => self.excluded.borrow_mut().remove(&broker_id),
         };
+    }
+
+    pub(crate) fn set_slow_replicas(&self, core: usize, brokers: Vec<i32>) {
+        self.slow_replicas.borrow_mut().insert(core, brokers);
+    }
+
+    /// Core 0 only: the brokers that the leaders of any core find slow.
+    pub(crate) fn slow_replicas(&self) -> Vec<i32> {
+        self.slow_replicas.borrow().values().flatten().copied().collect()
     }
 
     pub(crate) fn set_verdicts(&self, verdicts: Verdicts) {

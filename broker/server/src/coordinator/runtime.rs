@@ -265,7 +265,11 @@ impl<M: Machine + 'static> Coordinator<M> {
     ) -> PendingResult<M> {
         let ticket = Ticket(self.next_ticket.get());
         self.next_ticket.set(ticket.0 + 1);
-        let (mut responses, end_offset) = match self.decide(build_command(ticket)) {
+        let command = build_command(ticket);
+        if self.partition.is_handing_over() && M::may_write(&command) {
+            return self.respond_now(Err(COORDINATOR_LOST), tracer);
+        }
+        let (mut responses, end_offset) = match self.decide(command) {
             Ok(decided) => decided,
             Err(error) => return self.respond_now(Err(error), tracer),
         };

@@ -25,6 +25,7 @@ use crate::promise::spawn_task;
 
 mod brokers;
 pub(crate) mod forward;
+mod handovers;
 mod load;
 mod restart;
 

@@ -8,7 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use client::peer::{Credentials, Peer, PeerError};
-use cluster::health::{Cause, Finding, Outcome, TICK_MS, Target, Witness, neighbors};
+use cluster::health::thresholds::{CONTROLLER_STALL, SILENCE_MAX, TICK, VOTER_STALL};
+use cluster::health::{Cause, Finding, Outcome, PauseDetector, Target, Tick, Witness, neighbors};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{PeerHealthRequest, PeerHealthResponse};
 use protocol::node::Address;
@@ -26,7 +27,7 @@ mod stall_check;
 mod succession;
 mod supervisor;
 
-use stall_check::{CONTROLLER_STALL, StallCheck};
+use stall_check::StallCheck;
 pub(crate) use succession::Succession;
 use supervisor::Supervisor;
 
@@ -48,11 +49,6 @@ pub(crate) struct HealthChecker {
     published: RefCell<Verdicts>,
 }
 
-/// After this long, a new connection is tried.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// A broker tells its neighbors when its voter has waited this long for the disk.
-const VOTER_STALL: Duration = Duration::from_millis(1200);
-
 impl HealthChecker {
     pub(crate) fn new(
         context: Rc<CoreContext>,
@@ -60,8 +56,8 @@ impl HealthChecker {
         credentials: Credentials,
         succession: Rc<Succession>,
     ) -> Self {
-        let witness =
-            RefCell::new(Witness::new(context.config.node_id, context.config.failover.tolerance_ms));
+        let tolerance = Duration::from_millis(context.config.failover.tolerance_ms);
+        let witness = RefCell::new(Witness::new(context.config.node_id, tolerance));
         let (active, supervisor, controller, idle, published) = Default::default();
         Self {
             context,
@@ -89,10 +85,20 @@ impl HealthChecker {
         }
     }
 
-    /// Answers a neighbor.
-    pub(crate) fn answer_peer(&self, request: &PeerHealthRequest) -> PeerHealthResponse {
-        // A node of another cluster, or of a copy of this one, may have a peer's id and address. It neither
-        // names leaders nor is told any.
+    /// Answers a request that has arrived at a controller listener if `is_report`, and otherwise from a neighbor.
+    pub(crate) fn answer(&self, request: &PeerHealthRequest, is_report: bool) -> PeerHealthResponse {
+        if request.cluster_id.as_ref().is_some_and(|id| *id != self.context.image.borrow().cluster_id) {
+            return PeerHealthResponse {
+                error_code: ErrorCode::INCONSISTENT_CLUSTER_ID.0,
+                ..Default::default()
+            };
+        }
+        if is_report { self.answer_report(request) } else { self.answer_peer(request) }
+    }
+
+    fn answer_peer(&self, request: &PeerHealthRequest) -> PeerHealthResponse {
+        // A node of a copy of this cluster, or one that sends no cluster id, may have a peer's id and address. It
+        // neither names leaders nor is told any.
         let epoch = self.context.image.borrow().brokers.get(&request.node_id).map(|it| it.epoch);
         let is_registered = epoch == Some(request.broker_epoch);
         let changes = request.leaders.iter().filter(|_| is_registered);
@@ -108,7 +114,7 @@ impl HealthChecker {
     }
 
     /// Answers a node that takes this one for the active controller.
-    pub(crate) fn answer_report(&self, request: &PeerHealthRequest) -> PeerHealthResponse {
+    fn answer_report(&self, request: &PeerHealthRequest) -> PeerHealthResponse {
         let Some(response) = self.supervisor.get().and_then(|it| it.answer(request)) else {
             return PeerHealthResponse { error_code: ErrorCode::NOT_CONTROLLER.0, ..Default::default() };
         };
@@ -133,23 +139,24 @@ impl HealthChecker {
                 voter.changed().await;
             }
         }
+        let mut pauses = PauseDetector::new(TICK);
+        pauses.tick(now());
         while !self.context.is_closing() {
-            let started_ns = host().now_ns();
-            host().sleep(Duration::from_millis(TICK_MS)).await;
-            self.tick(elapsed_ms(started_ns).saturating_sub(TICK_MS));
+            host().sleep(TICK).await;
+            self.tick(pauses.tick(now()));
         }
         self.idle.take();
     }
 
-    fn tick(self: &Rc<Self>, late_ms: u64) {
+    fn tick(self: &Rc<Self>, tick: Tick) {
         if let Some(supervisor) = self.supervisor.get() {
-            supervisor.tick(late_ms);
+            supervisor.tick(tick);
         }
         self.update_targets();
-        let due = self.witness.borrow_mut().tick(late_ms);
+        let due = self.witness.borrow_mut().tick(tick);
         due.into_iter().for_each(|target| self.send(target));
         self.check_controller();
-        self.succession.tick(late_ms);
+        self.succession.tick(tick);
     }
 
     fn update_targets(&self) {
@@ -176,7 +183,8 @@ impl HealthChecker {
     }
 
     async fn exchange(self: Rc<Self>, target: Target, address: Address) {
-        let (request, started_ns) = (self.request_for(target), host().now_ns());
+        let request = self.request_for(target);
+        let started = now();
         let is_overtaken = self.stall_check.take_overtaken(target);
         let result = match target.id() == self.context.config.node_id {
             true => Ok(self.answer_report(&request)),
@@ -186,7 +194,7 @@ impl HealthChecker {
         if result.as_ref().is_ok_and(|it| it.is_voter_stalled) {
             self.check_stall(target, is_overtaken);
         }
-        let outcome = self.outcome_of(target, &result, elapsed_ms(started_ns));
+        let outcome = self.outcome_of(target, &result, now() - started);
         self.witness.borrow_mut().record(target, outcome);
         match outcome {
             Outcome::Answered { response, .. } => self.record_response(target, response),
@@ -204,12 +212,13 @@ impl HealthChecker {
         let mut request = PeerHealthRequest {
             node_id: self.context.config.node_id,
             broker_epoch: self.client.lifecycle().map_or(-1, |it| it.broker_epoch()),
+            cluster_id: Some(self.context.image.borrow().cluster_id.clone()),
             ..PeerHealthRequest::default()
         };
         if target.is_controller() {
             let witness = self.witness.borrow();
-            (request.peers, request.is_controller_slow) =
-                (witness.observations(), witness.is_controller_slow());
+            request.peers = witness.observations(&self.context.health.slow_replicas());
+            request.is_controller_slow = witness.is_controller_slow();
         } else {
             (request.leaders_offset, request.leaders) = self.succession.news_for(target.id());
         }
@@ -226,7 +235,7 @@ impl HealthChecker {
         let idle = self.idle.borrow_mut().remove(&target).filter(|it| *it.address() == address);
         let mut peer =
             idle.unwrap_or_else(|| Peer::new(address, format!("health-{}", request.node_id), credentials));
-        let response = peer.send(request, REQUEST_TIMEOUT + self.tolerance()).await?;
+        let response = peer.send(request, SILENCE_MAX + self.tolerance()).await?;
         self.idle.borrow_mut().insert(target, peer);
         Ok(response)
     }
@@ -235,16 +244,16 @@ impl HealthChecker {
         &self,
         target: Target,
         result: &'a Result<PeerHealthResponse, PeerError>,
-        round_trip_ms: u64,
+        round_trip: Duration,
     ) -> Outcome<'a> {
         let is_of_use =
             |it: &PeerHealthResponse| !target.is_controller() || it.judges_nodes || self.elects_early();
         match result.as_ref().map(|response| (ErrorCode(response.error_code), response)) {
             Ok((ErrorCode::NONE, response)) if is_of_use(response) => {
-                Outcome::Answered { response, round_trip_ms }
+                Outcome::Answered { response, round_trip }
             }
             Ok((ErrorCode::NONE, _)) | Err(PeerError::UnsupportedApi { .. }) => Outcome::Unwanted,
-            Ok((ErrorCode::NOT_CONTROLLER, _)) => Outcome::Unanswered,
+            Ok((ErrorCode::NOT_CONTROLLER | ErrorCode::INCONSISTENT_CLUSTER_ID, _)) => Outcome::Unanswered,
             Ok(_) | Err(PeerError::AuthenticationFailed { .. }) => Outcome::Denied,
             Err(_) => Outcome::Unanswered,
         }
@@ -257,6 +266,7 @@ impl HealthChecker {
             Ok(it) if !target.is_controller() && it.error_code == 0 => {
                 self.succession.receive(target.id(), it.leaders_offset, it.leaders.iter().map(Into::into));
             }
+            Ok(it) if it.error_code == ErrorCode::INCONSISTENT_CLUSTER_ID.0 => {}
             Err(PeerError::TimedOut { .. } | PeerError::Unreachable { .. }) => {}
             // A node that refuses connections is down, and has replaced nobody.
             _ => self.succession.record_contact(),
@@ -346,6 +356,6 @@ impl HealthChecker {
     }
 }
 
-fn elapsed_ms(since_ns: u64) -> u64 {
-    (host().now_ns() - since_ns) / 1_000_000
+fn now() -> Duration {
+    Duration::from_nanos(host().now_ns())
 }

@@ -3,7 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::controller::{Command, Controller, Reply};
+use cluster::controller::{Command, Controller, Reply, SteppedElection};
+use protocol::messages::ElectLeadersResponse;
+use reactor::budget;
 use reactor::timeout::with_timeout;
 use storage::wait::Lock;
 
@@ -39,24 +41,16 @@ impl LocalController {
         is_published: bool,
     ) -> Result<Reply, ControllerError> {
         let guard = if self.context.is_single_node() { Some(self.commands.lock().await) } else { None };
-        let reply = match command {
-            Command::UpdateFeatures(it) => {
+        let steps = match &command {
+            Command::ElectLeaders(request) => SteppedElection::of(request, self.voter.state().image()),
+            _ => None,
+        };
+        let reply = match (command, steps) {
+            (_, Some(election)) => Reply::ElectLeaders(self.elect_in_steps(election).await?),
+            (Command::UpdateFeatures(it), _) => {
                 Reply::UpdateFeatures(self.voter.update_features(it.request).await?)
             }
-            command => {
-                let partitions = self.context.config.num_partitions;
-                let workload =
-                    Workload::of(cost::of_deciding(&command, self.voter.state().image(), partitions));
-                let prepare = || {
-                    let mut mutations = self.mutation_budgets.take(mutation_quota.as_ref());
-                    move |it: &Controller| it.decide(command, &mut mutations).map(|reply| (reply, mutations))
-                };
-                let conclude = |(reply, mutations)| {
-                    self.mutation_budgets.store(mutation_quota.clone(), mutations);
-                    reply
-                };
-                self.voter.decide_sized(workload, prepare, conclude).await?
-            }
+            (command, _) => self.decide_at_once(command, mutation_quota).await?,
         };
         let applied = self.voter.feed().applied(self.voter.applied_end_offset());
         match guard {
@@ -65,5 +59,39 @@ impl LocalController {
             None => _ = with_timeout(PUBLISH_TIMEOUT, applied).await,
         }
         Ok(reply)
+    }
+
+    async fn decide_at_once(
+        &self,
+        command: Command,
+        mutation_quota: Option<MutationQuota>,
+    ) -> Result<Reply, ControllerError> {
+        let partitions = self.context.config.num_partitions;
+        let workload = Workload::of(cost::of_deciding(&command, self.voter.state().image(), partitions));
+        let prepare = || {
+            let mut mutations = self.mutation_budgets.take(mutation_quota.as_ref());
+            move |it: &Controller| it.decide(command, &mut mutations).map(|reply| (reply, mutations))
+        };
+        let conclude = |(reply, mutations)| {
+            self.mutation_budgets.store(mutation_quota.clone(), mutations);
+            reply
+        };
+        self.voter.decide_sized(workload, prepare, conclude).await
+    }
+
+    async fn elect_in_steps(
+        &self,
+        mut election: SteppedElection,
+    ) -> Result<ElectLeadersResponse, ControllerError> {
+        while let Some(request) = election.next_step() {
+            let Reply::ElectLeaders(response) =
+                self.decide_at_once(Command::ElectLeaders(request), None).await?
+            else {
+                unreachable!("a reply has the name of its command")
+            };
+            election.record(response);
+            budget::yield_if_spent().await;
+        }
+        Ok(election.finish())
     }
 }

@@ -20,6 +20,7 @@ use reactor::log_limit::{CauseLimit, FailureStreak};
 use reactor::timeout::{now_ms, with_deadline};
 use storage::disk::Class;
 
+use super::lifecycle::REQUEST_TIMEOUT;
 use super::{ControllerError, Voter};
 use crate::context::CoreContext;
 use crate::promise::{Notifier, either, spawn_task};
@@ -159,6 +160,9 @@ impl BrokerMonitor {
     /// A command is rejected only if the registration has changed meanwhile, which the response then shows.
     async fn commit(&self, broker: i32, transition: &mut Transition) -> Result<(), ControllerError> {
         for command in std::mem::take(&mut transition.commands) {
+            if let Command::StartControlledShutdown(leaving) = &command {
+                self.hand_over(leaving).await?;
+            }
             let deciding = self.voter.decide_streaming(|controller, emit| match command {
                 Command::FenceBroker(it) => Reply::FenceBroker(controller.fence_broker_into(&it, emit)),
                 Command::StartControlledShutdown(it) => {
@@ -179,6 +183,16 @@ impl BrokerMonitor {
                 _ => {}
             }
         }
+        Ok(())
+    }
+
+    /// Moves a broker's leaderships in steps, for as long as its heartbeat can wait.
+    async fn hand_over(&self, broker: &BrokerEpoch) -> Result<(), ControllerError> {
+        let session_timeout = Duration::from_millis(self.context.config.quorum.session_timeout_ms);
+        let deadline_ns = host().now_ns() + (session_timeout.min(REQUEST_TIMEOUT) / 2).as_nanos() as u64;
+        while host().now_ns() < deadline_ns
+            && self.voter.decide_with(|it, _| it.hand_over_some(broker)).await?
+        {}
         Ok(())
     }
 

@@ -30,6 +30,7 @@ mod committed;
 mod decide;
 mod driver;
 mod encoder;
+pub(crate) mod handovers;
 mod peers;
 mod report;
 mod store;
@@ -38,6 +39,7 @@ mod upgrade;
 
 use committed::CommittedState;
 use driver::QuorumDriver;
+use handovers::Handovers;
 use peers::Peers;
 use store::MetadataStore;
 
@@ -50,6 +52,7 @@ pub(crate) struct Voter {
     changes: Rc<Notifier>,
     /// Held from deciding a command until its records are applied.
     decisions: Lock,
+    pub(super) handovers: Handovers,
     /// The last epoch in which this node became the active controller.
     activated_epoch: Cell<Option<i32>>,
     /// What this node writes if it becomes the first leader of a new cluster.
@@ -138,6 +141,7 @@ impl Voter {
             committed,
             changes,
             decisions: Lock::default(),
+            handovers: Handovers::default(),
             activated_epoch: Cell::new(None),
             bootstrap_records,
             is_recovering,

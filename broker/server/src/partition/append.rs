@@ -25,6 +25,7 @@ use crate::placement::PartitionId;
 
 mod acks;
 mod codec_cost;
+pub(super) mod hold;
 mod outcome;
 pub(super) mod queue;
 pub(crate) mod sequence_gaps;
@@ -91,7 +92,7 @@ impl Partition {
         // A request may have many small compressed batches. Those beyond its budget wait for their turn.
         let has_time = self.codec_cost(&produced).is_none() || !budget::is_spent();
         let mut needs_offload = false;
-        if let Some(log) = self.log().filter(|_| is_next && has_time) {
+        if let Some(log) = self.log().filter(|_| is_next && has_time && !self.is_handing_over()) {
             match self.append_to(&log, &produced) {
                 Ok(appended) => {
                     return self.wait_for_acks(&log, appended, &produced);
@@ -187,7 +188,7 @@ impl Partition {
         produced: &ProducedRecords,
         arrival: Arrival,
     ) -> Result<AppendFuture, ProduceOutcome> {
-        let mut log = self.opened().await.map_err(|error| ProduceOutcome::rejected(error_code(&error)))?;
+        let mut log = self.log_to_append().await?;
         self.check_can_append(&log, produced.acks_all)?;
         let attempt = match self.check_not_stale(produced, arrival) {
             Ok(()) if arrival.needs_offload => Err(NotAppended::NeedsOffload),
@@ -201,7 +202,7 @@ impl Partition {
                 let excused = self.producer_of_lost_batches(&log, produced).await?;
                 let validated = self.validate_offloaded(produced, arrival).await;
                 // The log may have moved to another directory meanwhile.
-                log = self.opened().await.map_err(|error| ProduceOutcome::rejected(error_code(&error)))?;
+                log = self.log_to_append().await?;
                 self.check_can_append(&log, produced.acks_all)?;
                 match self.check_same_leader(produced, arrival).and(validated) {
                     Ok(batch) => {
@@ -217,6 +218,15 @@ impl Partition {
             }
         };
         Ok(self.wait_for_acks(&log, appended, produced))
+    }
+
+    /// Waits until the log is open and no handover holds its appends.
+    async fn log_to_append(self: &Rc<Self>) -> Result<Rc<Log>, ProduceOutcome> {
+        loop {
+            let log = self.opened().await.map_err(|error| ProduceOutcome::rejected(error_code(&error)))?;
+            let Some(changed) = self.append_gate.changed() else { return Ok(log) };
+            changed.await;
+        }
     }
 
     /// Schema validation can keep a batch queued for seconds, or be slower than the producers.

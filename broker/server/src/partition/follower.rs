@@ -1,18 +1,19 @@
-//! The follower's side of replication: appends the leader's batches byte for byte, and truncates records that
-//! the leader does not have.
+//! The follower's side of replication: appends the leader's batches byte for byte. `mismatch.rs` has what
+//! happens if they do not continue the log.
 
 use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
 
 use cluster::metadata::Partition as Registered;
-use protocol::fetch::{EpochEndOffset, FetchedPartition};
+use protocol::fetch::FetchedPartition;
 use protocol::records::batch::BatchError;
 use protocol::records::legacy::entries;
 use reactor::host;
 use storage::Error;
 use storage::log::{AppendError, Log, Offsets, Stamp};
 
+use super::mismatch::Mismatch;
 use super::truncation::Truncation;
 use super::{Partition, State};
 
@@ -25,6 +26,13 @@ pub(crate) struct FetchPosition {
     pub(crate) last_epoch: i32,
     /// The durable log start offset, which the leader needs to acknowledge DeleteRecords.
     pub(crate) log_start_offset: i64,
+}
+
+/// What a fetch response says of the leader's log. A session reports it only when it changes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LeaderOffsets {
+    high_watermark: i64,
+    log_start_offset: i64,
 }
 
 /// Why a leader's response was not applied to the log.
@@ -58,6 +66,10 @@ pub(super) struct FollowerState {
     needs_gap_check: Cell<bool>,
     /// The leader epoch in which the log start offset was last compared with the leader's.
     start_checked_in: Cell<Option<i32>>,
+    /// The end of the last records that this replica took with acks=1 as the leader.
+    acks_1_end: Cell<i64>,
+    /// When it last stopped leading, its high watermark covered all that was acknowledged with acks=all.
+    has_led_in_sync: Cell<bool>,
 }
 
 impl FollowerState {
@@ -76,6 +88,21 @@ impl FollowerState {
 
     pub(super) fn has_peers(&self) -> bool {
         self.has_peers.get()
+    }
+
+    #[inline]
+    pub(super) fn record_acks_1(&self, end_offset: i64) {
+        self.acks_1_end.set(end_offset);
+    }
+
+    pub(super) fn record_resignation(&self, is_high_watermark_current: bool) {
+        self.has_led_in_sync.set(is_high_watermark_current);
+    }
+
+    /// Whether this former leader has acknowledged none of its records from `offset` on, which is not below its
+    /// high watermark.
+    pub(super) fn is_own_unacknowledged(&self, offset: i64) -> bool {
+        self.has_led_in_sync.get() && offset >= self.acks_1_end.get()
     }
 
     pub(super) fn on_open(&self, missing_end: Option<i64>) {
@@ -116,8 +143,13 @@ impl Partition {
     /// The end of what is durable or in the write cache.
     fn stored_position(&self, log: &Log) -> Option<FetchPosition> {
         let offset = log.acknowledged_offset();
-        let last_epoch =
-            if offset == log.end_offset() { log.latest_epoch() } else { log.epoch_at(offset - 1) };
+        let (latest, of_last_batch) = (log.latest_epoch(), log.epoch_at(offset - 1));
+        // Kafka names the latest epoch even if that has no batch, and so truncates after each change of an idle
+        // partition's leader. Here that is left to the next batch, which usually replaces the epoch.
+        let is_batch_known = of_last_batch.is_some() || offset == 0;
+        let names_batch =
+            offset < log.end_offset() || is_batch_known && latest <= Some(self.leader_epoch.get());
+        let last_epoch = if names_batch { of_last_batch } else { latest };
         self.is_following().then(|| FetchPosition {
             leader_epoch: self.leader_epoch.get(),
             offset,
@@ -224,50 +256,61 @@ impl Partition {
         Ok(())
     }
 
-    /// Applies the leader's Fetch response for this partition: truncates on divergence, otherwise appends the
-    /// records.
-    pub(crate) async fn apply_fetched(
+    /// Applies the leader's Fetch response for this partition, unless the log has to be truncated first.
+    pub(crate) fn apply_fetched(
         self: &Rc<Self>,
-        log: Rc<Log>,
-        requested: FetchPosition,
+        log: &Rc<Log>,
+        leader_epoch: i32,
         fetched: &FetchedPartition<'_>,
-    ) -> Result<(), ApplyFetchError> {
-        if let Some(diverging) = fetched.diverging_epoch {
-            self.truncate_diverged(&log, common_end(&log, diverging)).await?;
-            // A fetch session does not repeat the offsets, so apply them now, unless the epochs still differ
-            // and the next response may truncate further.
-            if log.latest_epoch() == Some(diverging.epoch) || log.end_offset() == diverging.end_offset {
-                self.apply_leader_offsets(&log, fetched);
-            }
-            return Ok(());
+    ) -> Result<Option<Mismatch>, ApplyFetchError> {
+        let offsets = LeaderOffsets {
+            high_watermark: fetched.high_watermark,
+            log_start_offset: fetched.log_start_offset,
+        };
+        if let Some(epoch) = fetched.diverging_epoch {
+            return Ok(Some(Mismatch::Epoch(epoch, offsets)));
         }
         let records = fetched.records.unwrap_or_default();
         if !records.is_empty() {
             self.log_dir().health.record_fetched(self.id());
             self.count_write(records.len());
         }
-        let mut appended = append_fetched(&log, records, requested.leader_epoch, host().wall_ms());
-        if let Err(ApplyFetchError::Append(AppendError::NotNext { base_offset, end_offset })) = appended {
-            if log.start_offset() < end_offset {
-                // The logs have diverged although their epochs match.
-                return Ok(self.truncate_diverged(&log, base_offset).await?);
-            }
-            // Kafka: DeleteRecords may put the log start offset inside a batch, which is still stored in
-            // full.
-            self.truncate(&log, Truncation::RestartAt(base_offset)).await?;
-            if self.log_if_at(FetchPosition { offset: base_offset, ..requested }).is_none() {
-                return Ok(());
-            }
-            appended = append_fetched(&log, records, requested.leader_epoch, host().wall_ms());
+        if precedes_empty_epoch(log, records) {
+            return Ok(Some(Mismatch::From(log.end_offset())));
         }
+        match self.append_records(log, leader_epoch, records, offsets) {
+            // The logs have diverged although their epochs match.
+            Err(ApplyFetchError::Append(AppendError::NotNext { base_offset, end_offset }))
+                if log.start_offset() < end_offset =>
+            {
+                Ok(Some(Mismatch::From(base_offset)))
+            }
+            Err(ApplyFetchError::Append(AppendError::NotNext { base_offset, .. })) => {
+                Ok(Some(Mismatch::StartInBatch { base_offset, records: records.to_vec(), offsets }))
+            }
+            appended => appended.map(|()| None),
+        }
+    }
+
+    /// The leader's offsets are not applied to a log that the records overlap.
+    pub(super) fn append_records(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        leader_epoch: i32,
+        records: &[u8],
+        offsets: LeaderOffsets,
+    ) -> Result<(), ApplyFetchError> {
+        let appended = append_fetched(log, records, leader_epoch, host().wall_ms());
         if log.acknowledged_offset() < log.end_offset() {
-            self.flush(&log);
+            self.flush(log);
         }
-        self.apply_leader_offsets(&log, fetched);
+        if !matches!(appended, Err(ApplyFetchError::Append(AppendError::NotNext { .. }))) {
+            self.apply_leader_offsets(log, offsets);
+        }
         appended
     }
 
-    fn apply_leader_offsets(self: &Rc<Self>, log: &Rc<Log>, fetched: &FetchedPartition<'_>) {
+    pub(super) fn apply_leader_offsets(self: &Rc<Self>, log: &Rc<Log>, fetched: LeaderOffsets) {
         if !self.is_leader() {
             self.follower.leader_start.set(fetched.log_start_offset);
         }
@@ -303,6 +346,14 @@ fn is_blank(log: &Log) -> bool {
     log.latest_epoch().is_none() && log.end_offset() > 0 && log.local_start_offset() == log.end_offset()
 }
 
+/// Whether the records are from before the log's latest epoch, which has no batch. That must be removed first,
+/// because recovery trusts the epochs' file over the batches.
+fn precedes_empty_epoch(log: &Log, records: &[u8]) -> bool {
+    let Some(Ok(first)) = entries(records).next() else { return false };
+    let latest = log.latest_epoch();
+    Some(first.batch().leader_epoch()) < latest && log.epoch_at(log.end_offset() - 1) != latest
+}
+
 fn append_fetched(
     log: &Rc<Log>,
     records: &[u8],
@@ -327,17 +378,6 @@ fn append_fetched(
         }
     }
     Ok(())
-}
-
-/// The offset up to which this log matches the leader's, as far as one response shows. Kafka: if this log
-/// lacks the leader's epoch, the next response names an earlier one.
-fn common_end(log: &Log, leader: EpochEndOffset) -> i64 {
-    let common = match log.end_offset_for_epoch(leader.epoch) {
-        None => leader.end_offset,
-        Some((epoch, end_offset)) if epoch == leader.epoch => end_offset.min(leader.end_offset),
-        Some((_, end_offset)) => end_offset,
-    };
-    common.min(log.end_offset())
 }
 
 #[cfg(test)]

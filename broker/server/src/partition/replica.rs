@@ -92,6 +92,13 @@ impl Partition {
     ) {
         let (is_leader, was_leader) = (metadata.leader == node_id, self.is_leader());
         let is_new_epoch = self.leader_epoch.set(metadata.leader_epoch, is_leader && was_leader);
+        if is_new_epoch {
+            self.append_gate.open();
+        }
+        if was_leader && !is_leader {
+            self.follower
+                .record_resignation(self.log().is_some_and(|log| self.is_high_watermark_current(&log)));
+        }
         self.settle_lost_cache_for(metadata, node_id);
         self.follower.apply_metadata(metadata, node_id);
         let replica = self.replica.borrow().clone();

@@ -6,8 +6,10 @@ use std::io;
 use std::rc::Rc;
 
 use reactor::host;
-use storage::disk::{Class, Disk, Mode, Sync};
+use storage::disk::{Class, Disk, Mode, Sync, SyncTarget};
 use storage::log::{Log, LogIdentity, ReadOutcome};
+
+use super::log_dir::LogDir;
 
 /// How the names of the copies start.
 pub const TRUNCATED_PREFIX: &str = "millstream-truncated-";
@@ -15,21 +17,22 @@ const READ_BYTES: usize = 1 << 20;
 
 /// Copies the batches from `offset` on, and returns the name of the file.
 pub(super) async fn copy(
-    disk: &dyn Disk,
+    log_dir: &LogDir,
     id: &LogIdentity,
     log: &Rc<Log>,
     offset: i64,
 ) -> io::Result<String> {
     let name =
         format!("{TRUNCATED_PREFIX}{}-{}-{}-{offset:020}.log", host().wall_ms(), id.topic_id, id.partition);
-    let written = write(disk, &name, log, offset.max(log.local_start_offset())).await;
+    let written = write(log_dir, &name, log, offset.max(log.local_start_offset())).await;
     if written.is_err() {
-        let _ = disk.remove(&name).await;
+        let _ = log_dir.disk.remove(&name).await;
     }
     written.map(|()| name)
 }
 
-async fn write(disk: &dyn Disk, name: &str, log: &Rc<Log>, mut offset: i64) -> io::Result<()> {
+async fn write(log_dir: &LogDir, name: &str, log: &Rc<Log>, mut offset: i64) -> io::Result<()> {
+    let disk = &log_dir.disk;
     let (file, mut position) = (disk.open(name, Mode::BufferedCreate).await?, 0);
     // Half, so that the replica can still fetch what replaces these records.
     let bytes_max = disk.spare_bytes() / 2;
@@ -48,8 +51,10 @@ async fn write(disk: &dyn Disk, name: &str, log: &Rc<Log>, mut offset: i64) -> i
         file.write_at(position, bytes.into(), Sync::Later, Class::Background).await?;
         (position, offset) = (end, next_offset);
     }
-    file.sync().await?;
-    disk.sync_dir("").await
+    log_dir
+        .bulk_queue()
+        .sync(vec![SyncTarget::File(name.to_owned()), SyncTarget::Directory(String::new())])
+        .await
 }
 
 /// Removes the copies that are older than `grace_ms`. A failure is retried by the next call.

@@ -164,6 +164,9 @@ impl Partition {
     /// INVALID_PRODUCER_EPOCH.
     fn check_marker(&self, marker: &Marker) -> Result<(), ErrorCode> {
         self.check_leader()?;
+        if self.is_handing_over() {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         if !self.has_min_isr() {
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }

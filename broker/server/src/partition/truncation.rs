@@ -57,9 +57,12 @@ impl Partition {
     pub(crate) async fn truncate_diverged(self: &Rc<Self>, log: &Rc<Log>, offset: i64) -> Result<(), Error> {
         let (partition, end_offset) = (&self.dir, log.end_offset());
         let (high_watermark, leader_epoch) = (self.high_watermark(log), self.leader_epoch.get());
+        let generation = self.history.generation();
         // After a crash, the high watermark is only that of the last checkpoint.
-        if offset < high_watermark || offset < end_offset && !self.knows_leader_high_watermark() {
-            match set_aside::copy(&*self.log_dir().disk, partition, log, offset).await {
+        let is_unacknowledged =
+            self.knows_leader_high_watermark() || self.follower.is_own_unacknowledged(offset);
+        if offset < high_watermark || offset < end_offset && !is_unacknowledged {
+            match set_aside::copy(&self.log_dir(), partition, log, offset).await {
                 Ok(file) => {
                     let kept_as = self.log_dir().location.path.join(file);
                     tracing::warn!(%partition, kept_as = %kept_as.display(), "set aside records that the leader lacks");
@@ -69,7 +72,8 @@ impl Partition {
                 }
             }
             // The next fetch finds out again what the present leader lacks.
-            if self.leader_epoch.get() != leader_epoch || self.is_log_replaced(log) {
+            let has_changed = self.history.generation() != generation || self.is_log_replaced(log);
+            if self.leader_epoch.get() != leader_epoch || has_changed {
                 return Ok(());
             }
         }

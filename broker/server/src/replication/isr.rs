@@ -1,11 +1,10 @@
 //! Proposes ISR changes for the partitions that this broker leads.
 
 use std::rc::Rc;
-use std::time::Duration;
 
+use cluster::health::thresholds::REPLICA_TICK;
 use cluster::metadata::MetadataRecord;
 use cluster::replication::IsrProposal;
-use cluster::replication::history::TICK_US;
 use reactor::{budget, host};
 use storage::disk::Class;
 
@@ -31,7 +30,7 @@ impl Replication {
     /// Proposes to remove replicas that hold writes up, for as long as any partition awaits a replica.
     pub(super) async fn judge_replicas(self: Rc<Self>) {
         while !self.context.is_closing() {
-            host().sleep(Duration::from_micros(TICK_US.unsigned_abs())).await;
+            host().sleep(REPLICA_TICK).await;
             let Some((now_us, awaited)) = self.timing.tick() else { return };
             for ids in awaited.chunks(ENTRIES_PER_CHECK) {
                 budget::yield_if_spent().await;
@@ -46,25 +45,15 @@ impl Replication {
 
     /// Call before the record's partition is updated.
     pub(super) fn update_timing_for_record(&self, record: &MetadataRecord) {
-        match record {
-            _ if !self.is_started.get() => {}
-            MetadataRecord::Partition(it) => {
-                self.timing.await_start(PartitionId { topic: it.topic_id, index: it.partition_id });
-            }
-            MetadataRecord::RemoveTopic(_) => self.timing.allow_for_setup(),
-            MetadataRecord::PartitionChange(it) if it.replicas.is_some() => self.timing.allow_for_setup(),
-            MetadataRecord::PartitionChange(it) if it.leader >= 0 => {
-                let id = PartitionId { topic: it.topic_id, index: it.partition_id };
-                self.timing.await_start(id);
-                // A leader whose disk is full or has failed leaves by a change of its directory.
-                if it.leader == self.context.config.node_id
-                    && let (Some(isr), None) = (&it.isr, &it.directories)
-                    && let Some(partition) = self.partitions.existing(id)
-                {
-                    partition.suspect_former_leader(&self.timing, isr);
-                }
-            }
-            _ => {}
+        // A leader whose disk is full or has failed leaves by a change of its directory.
+        if let MetadataRecord::PartitionChange(it) = record
+            && it.leader == self.context.config.node_id
+            && let (Some(isr), None, None) = (&it.isr, &it.replicas, &it.directories)
+            && let Some(partition) =
+                self.partitions.existing(PartitionId { topic: it.topic_id, index: it.partition_id })
+            && self.is_started.get()
+        {
+            partition.suspect_former_leader(&self.timing, isr);
         }
     }
 
@@ -80,9 +69,7 @@ impl Replication {
             }
         };
         self.partitions.scan(&mut check).await;
-        self.timing
-            .check_starts(|id| self.partitions.existing(id).is_some_and(|it| it.has_isr_fetched()))
-            .await;
+
         self.check_follower_health(awaiting_repair).await;
     }
 

@@ -21,14 +21,13 @@ use crate::partition::Partition;
 use crate::partition::follower::FetchPosition;
 use crate::placement::PartitionId;
 use crate::workload::scan_map;
-use client::peer::Peer;
 use reactor::log_limit::FailureStreak;
 
 mod failures;
+mod file_work;
 mod handover;
 mod link;
 mod next_fetch;
-mod opener;
 mod out_of_range;
 mod remote_start;
 mod response;
@@ -37,9 +36,9 @@ mod tiered;
 mod window;
 
 use failures::{FailureReporter, FetchError, FollowerHealth};
+use file_work::{FileWork, FileWorkLimits};
 use handover::Handover;
 use link::{Event, Link};
-use opener::Opener;
 use remote_start::RemoteStarts;
 use session::Session;
 use tiered::TieredTopics;
@@ -50,8 +49,7 @@ pub(crate) struct ReplicaFetchers {
     fetchers: RefCell<BTreeMap<(i32, Lane), Rc<ReplicaFetcher>>>,
     /// The ids of the sessions that the leaders still keep for closed connections.
     ended_sessions: RefCell<BTreeMap<(i32, Lane), i32>>,
-    /// The number of fetch responses that are being processed.
-    responses_in_progress: Cell<usize>,
+    file_work: FileWorkLimits,
     reporter: FailureReporter,
     remote_starts: RemoteStarts,
     tiered: TieredTopics,
@@ -77,7 +75,6 @@ struct ReplicaFetcher {
     /// Failures of entire fetch requests.
     failures: FailureStreak,
     handover: Handover,
-    opener: Opener,
 }
 
 struct FollowerState {
@@ -86,9 +83,10 @@ struct FollowerState {
     leader_epoch: Cell<i32>,
     /// After an error, the partition is not fetched until this time.
     backoff_until_ns: Cell<u64>,
-    /// Opening or syncing the log is slow, so the other partitions no longer wait for it.
+    /// The number of tasks that do its [`FileWork`].
+    tasks: Cell<u32>,
+    /// A write is overdue, so the fetcher waits for none of its later ones.
     is_slow: Cell<bool>,
-    awaits_opener: Cell<bool>,
     /// The last response left the log below the high watermark, or the first one is expected to.
     is_behind: Cell<bool>,
     /// Until then, a replica that has left the backlog's lane does not return to it.
@@ -99,6 +97,10 @@ struct FollowerState {
 }
 
 impl FollowerState {
+    fn is_busy(&self) -> bool {
+        self.tasks.get() > 0
+    }
+
     fn lane(&self, now_ns: u64) -> Lane {
         let has_backlog = self.is_behind.get() && !self.partition.is_in_isr();
         if has_backlog && now_ns >= self.on_trial_until_ns.get() { Lane::Backlog } else { Lane::InSync }
@@ -106,6 +108,10 @@ impl FollowerState {
 }
 
 impl ReplicaFetcher {
+    fn has(&self, follower: &Rc<FollowerState>) -> bool {
+        self.partitions.borrow().get(&follower.partition.id()).is_some_and(|it| Rc::ptr_eq(it, follower))
+    }
+
     fn remove(&self, id: PartitionId) -> Option<Rc<FollowerState>> {
         let follower = self.partitions.borrow_mut().remove(&id)?;
         self.changed.borrow_mut().insert(id);
@@ -157,7 +163,7 @@ impl Replication {
                 leader_epoch: Cell::new(leader_epoch),
                 backoff_until_ns: Cell::new(0),
                 is_slow: Cell::new(false),
-                awaits_opener: Cell::new(false),
+                tasks: Cell::new(0),
                 is_behind: Cell::new(!partition.is_in_isr()),
                 on_trial_until_ns: Cell::new(0),
                 health: RefCell::new(health),
@@ -278,10 +284,6 @@ impl Replication {
         self.replica_fetchers.ended_sessions.borrow_mut().extend(ended);
     }
 
-    fn idle_peer<'a>(&self, link: &'a mut Link) -> &'a mut Peer {
-        link.idle_peer(|busy| self.brokers.new_peer(busy.address().clone(), self.fetcher_client_id()))
-    }
-
     fn fetcher_client_id(&self) -> String {
         format!("broker-{}-fetcher-{}", self.context.config.node_id, self.context.core)
     }
@@ -316,9 +318,9 @@ impl Replication {
         }
     }
 
-    /// During shutdown, waits until no fetch response is being appended to a follower's log.
+    /// During shutdown, waits until no follower's log is being truncated.
     pub(crate) async fn drain_replica_fetchers(&self) {
-        while self.replica_fetchers.responses_in_progress.get() > 0 {
+        while self.replica_fetchers.file_work.is_truncating() {
             host().sleep(DRAIN_POLL_INTERVAL).await;
         }
     }
@@ -331,7 +333,7 @@ impl Replication {
     ) -> Result<(), FetchError> {
         let replication = &self.context.config.replication;
         link.clear();
-        self.update_session(fetcher, link).await?;
+        self.update_session(fetcher, link).await;
         if link.session.is_empty() {
             link.session.reset();
             let changes = poll_fn(|context| fetcher.handover.poll_changes(context));
@@ -360,7 +362,7 @@ impl Replication {
     ) -> Result<(), FetchError> {
         let replication = &self.context.config.replication;
         if link.should_send() {
-            self.update_session(fetcher, link).await?;
+            self.update_session(fetcher, link).await;
             if link.session.is_empty() || !link.peer.can_pipeline() {
                 link.session.reset();
                 return Ok(());
@@ -385,7 +387,7 @@ impl Replication {
                     fetcher.changed.borrow_mut().insert(follower.partition.id());
                     match error {
                         Some(error) => self.back_off(fetcher, &follower, &FetchError::Storage(error)),
-                        None => follower.is_slow.set(true),
+                        None => self.stop_waiting_for(fetcher, follower),
                     }
                 }
             }
@@ -401,23 +403,14 @@ impl Replication {
         }
     }
 
-    /// Backs off a partition that failed, while the others continue. A connection failure affects them all
-    /// and is returned.
-    fn back_off_after(
-        &self,
-        outcome: Result<(), FetchError>,
-        fetcher: &ReplicaFetcher,
-        follower: &FollowerState,
-    ) -> Result<(), FetchError> {
-        match outcome {
-            Ok(()) | Err(FetchError::Peer(_)) => outcome,
-            Err(error) => {
-                self.back_off(fetcher, follower, &error);
-                Ok(())
-            }
+    /// Leaves an overdue write to a task.
+    fn stop_waiting_for(self: &Rc<Self>, fetcher: &ReplicaFetcher, follower: Rc<FollowerState>) {
+        if !follower.is_slow.replace(true) {
+            self.start_file_work(fetcher, follower, FileWork::Write(None));
         }
     }
 
+    /// Backs off a partition that failed, while the others continue.
     fn back_off(&self, fetcher: &ReplicaFetcher, follower: &FollowerState, error: &FetchError) {
         if follower.partition.moved_to().is_some() {
             return;
@@ -435,7 +428,7 @@ impl Replication {
     }
 }
 
-/// How long a log may take to open or sync before the others proceed without it.
+/// How long a log's write or other file work may take before the others proceed without it.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// A change of lanes drops the records in flight, which under load puts the replica behind again.
 const LANE_TRIAL: Duration = Duration::from_secs(1);

@@ -20,6 +20,9 @@ impl Replication {
     pub(crate) fn start_replication(self: &Rc<Self>) {
         self.is_started.set(true);
         self.start_lease_renewals();
+        if self.context.core == 0 {
+            host().spawn(Class::Append, Box::pin(self.clone().prepare_handovers()));
+        }
         self.readiness.await_replicas(self.context.own_replicas());
         for id in self.context.own_replicas() {
             self.update_replica_role(id);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use storage::format::METADATA_LOG;
 
 use super::Run;
+use super::operations::HANDOVER_STEPS;
 use crate::core_moves;
 use crate::events::EVENTS;
 use crate::history::Value;
@@ -22,6 +23,9 @@ impl Run {
         let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerLoss };
         if self.random.one_in(3) {
             self.start_core_moves();
+        }
+        if self.random.one_in(4) {
+            self.start_handover();
         }
         if self.gray_faults.is_some() && self.random.one_in(4) {
             let fault = self.random_gray_fault();
@@ -71,6 +75,16 @@ impl Run {
             self.restore_voters();
             self.restore_replicas();
         }
+    }
+
+    /// The next fault meets an election or a controlled shutdown in progress.
+    fn start_handover(&mut self) {
+        if !self.random.one_in(4) {
+            return self.start_random_election();
+        }
+        let at = self.random.below(self.nodes.len() as u64) as usize;
+        self.nodes[at].stop(Duration::ZERO);
+        self.world.run_steps(self.random.below(HANDOVER_STEPS));
     }
 
     /// The moves go on during the next faults.

@@ -1,5 +1,5 @@
 //! Simulates three or five brokers with the default timeouts, under overlapping gray failures, kills and
-//! power cuts. A run is short and has few clients, so that thousands of seeds are affordable.
+//! power cuts, half of which meet a handover. A run is short and has few clients, so that thousands of seeds are affordable.
 //!
 //! No acknowledged or fetched record may be lost or duplicated, and no replicas may diverge. After the last
 //! repair, writes must resume, every replica must rejoin its ISR and no node may stay reported, with or
@@ -121,6 +121,9 @@ fn inject_and_repair_faults(run: &mut Run) {
         run.world.run_steps(run.random.below(200));
         run.reap_all();
         if left > 0 && (active.is_empty() || !run.random.one_in(3)) {
+            if run.random.one_in(2) {
+                run.start_random_election();
+            }
             let fault = match run.random.below(8) {
                 0 => GrayFault::Down(run.random_victims(), Crash::Killed),
                 1 => GrayFault::Down(run.random_victims(), Crash::PowerLoss),

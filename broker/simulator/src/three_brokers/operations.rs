@@ -19,11 +19,15 @@ use protocol::messages::{
 
 use super::Run;
 use crate::metadata::Metadata;
+use crate::operator::request;
 use crate::topology::{CLUSTER_ID, CONTROLLER_LISTENER, Voters, controller_address};
 use crate::users::USERS;
 
 const TIMEOUT_MS: i32 = 2000;
-const PREFERRED: i8 = 0;
+const PREFERRED_ELECTION: ElectLeadersRequest =
+    ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: TIMEOUT_MS };
+/// About as many as a handover takes.
+pub(super) const HANDOVER_STEPS: u64 = 400;
 pub(super) const UNCLEAN: i8 = 1;
 pub(super) const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -31,6 +35,28 @@ const SAFE_DOWNGRADE: i8 = 2;
 impl Run {
     /// Makes a random ISR member the preferred leader of each partition, and elects it.
     pub(super) fn elect_random_leaders(&self) {
+        self.prefer_random_leaders();
+        self.elect_preferred_leaders();
+    }
+
+    pub(super) fn elect_preferred_leaders(&self) {
+        self.call_controller::<_, ElectLeadersResponse>(2, PREFERRED_ELECTION);
+    }
+
+    /// Like [`Self::elect_random_leaders`], but returns at a random point of the handover.
+    pub(super) fn start_random_election(&self) {
+        self.prefer_random_leaders();
+        let Some(active) = self.active_controller() else { return };
+        let electing = request::<_, ElectLeadersResponse>(
+            controller_address(self.quorum()[active].id),
+            2,
+            PREFERRED_ELECTION,
+        );
+        self.operator.process.spawn(0, async move { _ = electing.await });
+        self.world.run_steps(self.world.below(HANDOVER_STEPS));
+    }
+
+    fn prefer_random_leaders(&self) {
         self.world.trace(format_args!("random leaders are elected"));
         self.reassign(|metadata, _, partition| {
             let candidates = metadata.candidates(partition);
@@ -38,9 +64,6 @@ impl Run {
             let others = partition.replicas.iter().copied().filter(|id| *id != leader);
             (!partition.is_being_reassigned()).then(|| std::iter::once(leader).chain(others).collect())
         });
-        let request =
-            ElectLeadersRequest { election_type: PREFERRED, topic_partitions: None, timeout_ms: TIMEOUT_MS };
-        self.call_controller::<_, ElectLeadersResponse>(2, request);
     }
 
     /// Removes a broker's replicas from the partitions that have two other in-sync replicas.

@@ -131,6 +131,7 @@ fn check_standby(wire: &mut Wire, id: usize) {
         probe::<_, m::AssignReplicasToDirsResponse>(m::AssignReplicasToDirsRequest::default()),
         probe::<_, m::ReportLogsResponse>(m::ReportLogsRequest::default()),
         probe::<_, m::ReportLoadResponse>(m::ReportLoadRequest::default()),
+        probe::<_, m::PollHandoversResponse>(m::PollHandoversRequest::default()),
         probe::<_, m::PeerHealthResponse>(m::PeerHealthRequest::default()),
     ] {
         assert_eq!(

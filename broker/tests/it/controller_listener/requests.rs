@@ -64,6 +64,7 @@ pub(super) fn controller_probes() -> Vec<Probe> {
         probe::<_, m::AssignReplicasToDirsResponse>(m::AssignReplicasToDirsRequest::default()),
         probe::<_, m::ReportLogsResponse>(m::ReportLogsRequest::default()),
         probe::<_, m::ReportLoadResponse>(m::ReportLoadRequest::default()),
+        probe::<_, m::PollHandoversResponse>(m::PollHandoversRequest::default()),
         probe::<_, m::EnvelopeResponse>(m::EnvelopeRequest::default()),
         probe::<_, m::DescribeClusterResponse>(describe_controllers()),
         probe::<_, m::IncrementalAlterConfigsResponse>(set_config(8, "1", "millstream::net", "INFO")),

@@ -192,6 +192,8 @@ pub const MESSAGES: &[Codec] = &[
     codec::<PartitionRecord>(),
     codec::<PeerHealthRequest>(),
     codec::<PeerHealthResponse>(),
+    codec::<PollHandoversRequest>(),
+    codec::<PollHandoversResponse>(),
     codec::<ProduceRequest>(),
     codec::<ProduceResponse>(),
     codec::<ProducerIdsRecord>(),

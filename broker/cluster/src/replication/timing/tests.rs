@@ -4,6 +4,7 @@ use std::ops::Range;
 use protocol::error_code::ErrorCode;
 
 use super::*;
+use crate::health::thresholds::REPLICA_TICK;
 use crate::replication::ProposalOutcome;
 use crate::replication::tests::{LIMITS, always_eligible, fetch, partition};
 
@@ -24,7 +25,9 @@ struct Run {
     writes_ms: Range<i64>,
     interval_ms: i64,
     /// When the leader does not run.
-    pause_ms: Range<i64>,
+    is_paused: fn(i64) -> bool,
+    /// When broker 3 starts on other partitions.
+    starts_ms: Range<i64>,
     end_ms: i64,
 }
 
@@ -40,7 +43,8 @@ impl Default for Run {
             refuses: false,
             writes_ms: 0..FOREVER_MS,
             interval_ms: 20,
-            pause_ms: 0..0,
+            is_paused: |_| false,
+            starts_ms: 0..0,
             end_ms: 12_000,
         }
     }
@@ -53,8 +57,11 @@ impl Run {
         let (mut stopwatch, mut events) = (Stopwatch::default(), Vec::new());
         let mut due_ms: [VecDeque<i64>; 3] = Default::default();
         for now_ms in (0..self.end_ms).step_by(STEP_MS as usize) {
-            if self.pause_ms.contains(&now_ms) || !self.leadership.isr.contains(&1) {
+            if (self.is_paused)(now_ms) || !self.leadership.isr.contains(&1) {
                 continue;
+            }
+            if self.starts_ms.contains(&now_ms) {
+                self.histories.record_start(3, now_ms * 1000);
             }
             let proposed = self.propose(&mut stopwatch, log.high_watermark, now_ms);
             events.extend(proposed.map(|it| format!("{}.{} {it}", now_ms / 1000, now_ms % 1000 / 100)));
@@ -79,7 +86,7 @@ impl Run {
     }
 
     fn propose(&mut self, stopwatch: &mut Stopwatch, high_watermark: i64, now_ms: i64) -> Option<String> {
-        let now_us = Some(now_ms * 1000).filter(|it| it % TICK_US == 0)?;
+        let now_us = Some(now_ms * 1000).filter(|it| it % micros(REPLICA_TICK) == 0)?;
         let (leadership, histories, limits) = (&mut self.leadership, &mut self.histories, self.limits);
         histories.tick(now_us);
         let (event, proposal) = match stopwatch.judge(leadership, limits, histories, self.disk_stalls, now_us)
@@ -129,13 +136,17 @@ fn check(cases: Vec<(&str, Run, Delay, &str)>) {
 #[test]
 fn a_replica_that_holds_writes_up_is_removed() {
     let run = Run::default;
-    let bulk = Run::with(|it| (0..10_000).for_each(|_| it.allow_for_setup(0)));
+
     check(vec![
         ("frozen", run(), FROZEN, "2.3 stalled 3"),
         ("frozen at the last write", Run { writes_ms: 0..2001, ..run() }, FROZEN, "2.3 stalled 3"),
         ("frozen at the first write", Run { writes_ms: 2000..9000, ..run() }, FROZEN, "4.0 stalled 3"),
-        ("frozen while the leader pauses", Run { pause_ms: 2100..3000, ..run() }, FROZEN, "3.3 stalled 3"),
-        ("frozen during a bulk creation", bulk, FROZEN, "10.0 stalled 3"),
+        (
+            "frozen while the leader pauses",
+            Run { is_paused: |at| (2100..3000).contains(&at), ..run() },
+            FROZEN,
+            "3.3 stalled 3",
+        ),
         ("slow", run(), SLOW, "5.0 slow 3"),
         ("a disk that works in bursts", run(), |id, at| fault(id == 3, at, 300 - at % 300), "5.1 slow 3"),
         ("the leader's disk hangs", run(), HUNG_LEADER, "3.5 stalled 1"),
@@ -217,18 +228,19 @@ fn a_replica_returns_when_it_has_recovered_or_is_needed() {
 }
 
 #[test]
-fn the_grace_for_new_partitions_lasts_while_followers_start_on_them() {
-    // Each report is a time in seconds, and the partitions that are outstanding.
-    let run = |reports: &[(i64, usize)]| Run {
-        end_ms: 20_000,
-        ..Run::with(|it| reports.iter().for_each(|&(at, count)| it.set_starting(count, at * 1_000_000)))
-    };
+fn only_a_new_replica_is_awaited_while_its_broker_starts_on_others() {
+    let run = |writes_ms| Run { writes_ms, starts_ms: 0..8000, ..Run::default() };
     check(vec![
-        ("a small topic", run(&[(2, 3)]), FROZEN, "2.3 stalled 3"),
-        ("finished", run(&[(0, 3000), (1, 0)]), FROZEN, "2.3 stalled 3"),
-        ("no progress", run(&[(0, 3000)]), FROZEN, "10.0 stalled 3"),
-        ("slow progress", run(&[(0, 3000), (8, 2000), (16, 100)]), FROZEN, "18.0 stalled 3"),
+        ("an older partition", run(0..9000), FROZEN, "2.3 stalled 3"),
+        ("a new partition", run(2000..9000), FROZEN, "10.0 stalled 3"),
     ]);
+}
+
+#[test]
+fn a_throttled_leader_blames_no_follower() {
+    // It appends just before each break, during which the second follower's fetch arrives.
+    let throttled = Run { is_paused: |at| (30..95).contains(&(at % 100)), interval_ms: 20, ..Run::default() };
+    check(vec![("throttled", throttled, |id, at| fault(id == 3, at, 5), "")]);
 }
 
 #[test]

@@ -174,6 +174,7 @@ pub(crate) const CONTROLLER_PERMISSIONS: &[(ApiKey, Operation, ResourceType)] = 
     (ApiKey::AssignReplicasToDirs, ClusterAction, Cluster),
     (ApiKey::ReportLogs, ClusterAction, Cluster),
     (ApiKey::ReportLoad, ClusterAction, Cluster),
+    (ApiKey::PollHandovers, ClusterAction, Cluster),
     (ApiKey::Envelope, ClusterAction, Cluster),
     (ApiKey::AddRaftVoter, Alter, Cluster),
     (ApiKey::RemoveRaftVoter, Alter, Cluster),

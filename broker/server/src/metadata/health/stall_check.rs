@@ -5,19 +5,14 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::time::Duration;
 
 use cluster::health::Target;
+use cluster::health::thresholds::{CONTROLLER_STALL, STALL_FACTOR};
 use reactor::host;
 use storage::disk::Class;
 
-use super::elapsed_ms;
+use super::now;
 use crate::metadata::Voter;
-
-/// An active controller reports a disk operation that takes this long.
-pub(super) const CONTROLLER_STALL: Duration = Duration::from_millis(800);
-/// As for replicas, a stall must be four times what the others take.
-const QUICK_WRITE_MS: u64 = 200;
 
 #[derive(Default)]
 pub(super) struct StallCheck {
@@ -32,9 +27,9 @@ impl StallCheck {
         if self.is_writing.replace(true) {
             return;
         }
-        let (this, voter, started_ns) = (self.clone(), voter.clone(), host().now_ns());
+        let (this, voter, started) = (self.clone(), voter.clone(), now());
         let writing = async move {
-            let is_quick = voter.probe_disk().await && elapsed_ms(started_ns) <= QUICK_WRITE_MS;
+            let is_quick = voter.probe_disk().await && STALL_FACTOR * (now() - started) <= CONTROLLER_STALL;
             this.overtaken.set(is_quick.then_some(controller));
             this.is_writing.set(false);
         };

@@ -4,8 +4,10 @@
 use std::cell::{Cell, RefCell};
 use std::future::ready;
 use std::rc::Rc;
+use std::time::Duration;
 
-use cluster::health::TICK_MS;
+use cluster::health::Tick;
+use cluster::health::thresholds::{ISOLATION, ISOLATION_SUSPECTED, PAUSE, TICK};
 use cluster::metadata::MetadataRecord;
 use cluster::metadata::topics::NO_LEADER_CHANGE;
 use protocol::leader_hint::CurrentLeader;
@@ -19,11 +21,6 @@ use crate::context::CoreContext;
 use crate::context::successors::{CurrentSuccessors, Successors};
 use crate::placement::PartitionId;
 
-/// By then, a majority has had the time to replace this broker.
-const ISOLATED_AFTER_MS: u64 = 1500;
-/// From then on, the cores are asked whether followers still fetch. These need not be neighbors.
-const SUSPECT_AFTER_MS: u64 = 1000;
-
 /// Passes new successors to every core.
 pub(crate) type Publish = fn(&CoreContext, &Successors);
 
@@ -31,7 +28,7 @@ pub(crate) struct Succession {
     context: Rc<CoreContext>,
     news: RefCell<LeaderNews>,
     /// This node's running time since it was last in contact with another.
-    alone_ms: Cell<u64>,
+    alone_for: Cell<Duration>,
     /// The first connections to the peers may take long.
     has_met_peer: Cell<bool>,
     publish: Publish,
@@ -42,7 +39,7 @@ impl Succession {
         Rc::new(Self {
             context,
             news: RefCell::default(),
-            alone_ms: Cell::new(0),
+            alone_for: Cell::default(),
             has_met_peer: Cell::new(false),
             publish,
         })
@@ -81,15 +78,15 @@ impl Succession {
 
     /// Records that the network to another node works.
     pub(super) fn record_contact(&self) {
-        self.alone_ms.set(0);
+        self.alone_for.take();
         self.update();
     }
 
-    pub(super) fn tick(self: &Rc<Self>, late_ms: u64) {
-        let was_paused = late_ms > 2 * TICK_MS && !self.is_isolated();
+    pub(super) fn tick(self: &Rc<Self>, tick: Tick) {
+        let was_paused = tick.was_paused && !self.is_isolated();
         let counts = self.context.health.controller_takes_part() && self.has_met_peer.get() && !was_paused;
-        self.alone_ms.set(if counts { self.alone_ms.get() + TICK_MS } else { 0 });
-        if self.alone_ms.get() > SUSPECT_AFTER_MS {
+        self.alone_for.set(if counts { self.alone_for.get() + TICK } else { Duration::ZERO });
+        if self.alone_for.get() > ISOLATION_SUSPECTED {
             host().spawn(Class::Append, Box::pin(self.clone().check_followers()));
         }
         self.update();
@@ -97,7 +94,9 @@ impl Succession {
 
     async fn check_followers(self: Rc<Self>) {
         let asking = self.context.mailbox.on_every_core(|core: &Rc<CurrentSuccessors>| {
-            Box::pin(ready(core.has_follower_fetched_within((SUSPECT_AFTER_MS - 2 * TICK_MS).cast_signed())))
+            Box::pin(ready(
+                core.has_follower_fetched_within((ISOLATION_SUSPECTED - PAUSE).as_millis() as i64),
+            ))
         });
         if asking.await.contains(&true) {
             self.record_contact();
@@ -124,7 +123,7 @@ impl Succession {
     }
 
     fn is_isolated(&self) -> bool {
-        self.alone_ms.get() >= ISOLATED_AFTER_MS + self.context.config.failover.tolerance_ms
+        self.alone_for.get() >= ISOLATION + Duration::from_millis(self.context.config.failover.tolerance_ms)
     }
 
     fn image_offset(&self) -> i64 {

@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cluster::health::{Cause, Judge, Sanction};
+use cluster::health::{Cause, Judge, Sanction, Tick};
 use protocol::messages::{PeerHealthRequest, PeerHealthResponse};
 use reactor::host;
 use storage::disk::Class;
@@ -42,8 +42,8 @@ impl Supervisor {
         })
     }
 
-    pub(super) fn tick(self: &Rc<Self>, late_ms: u64) {
-        self.with_judge(|judge| judge.tick(self.voter.state().image(), late_ms));
+    pub(super) fn tick(self: &Rc<Self>, tick: Tick) {
+        self.with_judge(|judge| judge.tick(self.voter.state().image(), tick));
         self.start_sanction();
         if self.context.config.failover.elects_early
             && self.with_judge(|judge| judge.should_resign()) == Some(true)
@@ -100,6 +100,7 @@ impl Supervisor {
             Cause::Silent => "neither the controller nor other brokers hear from it",
             Cause::Unreachable => "other brokers cannot reach it",
             Cause::NoController => "it has lost contact with the controller",
+            Cause::SlowReplica => "it replicates much more slowly than the other brokers",
             _ => "it answers much later than the other brokers",
         };
         if is_fenced {

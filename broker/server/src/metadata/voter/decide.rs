@@ -62,7 +62,7 @@ impl Voter {
     }
 
     /// Like [`Self::decide_with`], for a decision that changes very many partitions. Each record is encoded
-    /// as `decide` emits it, so that they are never all in memory.
+    /// as `decide` emits it, so that they are never all in memory. No leader gets time to hand over.
     pub(crate) async fn decide_streaming<R>(
         self: &Rc<Self>,
         decide: impl FnOnce(&Controller, &mut dyn FnMut(MetadataRecord)) -> R,
@@ -117,10 +117,14 @@ impl Voter {
         deadline_ns: Option<u64>,
     ) -> Result<(), ControllerError> {
         let (mut encoder, mut unclean) = (self.encoder(), UncleanElections::default());
+        let planned = self.state().planned_handovers(&records);
         for record in records {
             unclean.add(&record, self.state().image());
             encoder.push(record);
             budget::yield_if_spent().await;
+        }
+        if !planned.is_empty() {
+            self.handovers.prepare(planned, self.applied_end_offset()).await;
         }
         self.commit_batches(epoch, encoder.finish(), unclean, deadline_ns).await
     }

@@ -165,6 +165,10 @@ impl Partition {
         if !appended.duplicate {
             self.time_append(transit, next_offset, replicated.is_some());
         }
+        let needs_lease = has_response && !acks_all;
+        if needs_lease {
+            self.follower.record_acks_1(next_offset);
+        }
         let awaits_flush = next_offset > log.acknowledged_offset();
         if !awaits_flush {
             self.advance_timed_appends(log, None);
@@ -179,7 +183,7 @@ impl Partition {
             awaits_flush,
             replicated,
             was_sole_replica: acks_all && self.is_sole_replica(),
-            needs_lease: has_response && !acks_all,
+            needs_lease,
             leader_epoch: self.leader_epoch.get(),
             appended,
             partition: self.clone(),

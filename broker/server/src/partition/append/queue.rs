@@ -1,5 +1,5 @@
-//! The appends that have to wait, because the log is not open yet, or because a batch is being validated on a
-//! helper thread or waits for the schema registry.
+//! The appends that have to wait, because the log is not open yet, because the leader is handing over, or
+//! because a batch is being validated on a helper thread or waits for the schema registry.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -31,8 +31,12 @@ impl Partition {
             let Role::Leader(Some(leadership)) = &mut *role else {
                 return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             };
+            if !leadership.has_fetched(fetched.replica_id) {
+                self.record_follower_start(fetched.replica_id);
+            }
+            let now_ms = now_ms();
             // Kafka: a broker that is not a replica gets UNKNOWN_LEADER_EPOCH.
-            if !leadership.fetched_ahead(fetched, sent_offset, log.acknowledged_offset(), now_ms()) {
+            if !leadership.fetched_ahead(fetched, sent_offset, log.acknowledged_offset(), now_ms) {
                 return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
             }
             // A follower whose disk is full joins only if it has nothing left to write.
@@ -40,7 +44,10 @@ impl Partition {
             // A follower that missed a DeleteRecords must not join: as leader it would serve the deleted
             // records.
             let has_start = !(0..log.saved_start_offset()).contains(&fetched.log_start_offset);
-            let is_welcome = has_start && !self.is_held_out(&replica, leadership, fetched.replica_id);
+            let is_welcome = has_start
+                && !leadership.isr().contains(&fetched.replica_id)
+                && !leadership.has_backlog(fetched.replica_id, self.limits_of(&replica), now_ms)
+                && !self.is_held_out(&replica, leadership, fetched.replica_id);
             let may_join = |id, epoch| {
                 is_welcome && may_join(id, epoch) && (has_all || !self.is_suspended_on(&replica, id))
             };
@@ -77,6 +84,15 @@ impl Partition {
                 );
             }
         }
+    }
+
+    /// Whether this replica has no records that a successor could lack, or that still await their acknowledgement.
+    pub(crate) fn has_isr_caught_up(&self) -> bool {
+        let (Some(replica), Some(log)) = (self.replica.borrow().clone(), self.log()) else { return true };
+        let Role::Leader(Some(leadership)) = &*replica.role.borrow() else { return true };
+        let end_offset = log.end_offset();
+        self.high_watermark(&log) == end_offset
+            || log.acknowledged_offset() == end_offset && leadership.has_isr_reached(end_offset)
     }
 
     /// Whether a follower is in the ISR and no ISR change is pending.

@@ -1,7 +1,8 @@
 //! Feeds a leader's [`Stopwatch`], and lists the partitions whose replicas are awaited.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::future::ready;
 use std::rc::Rc;
 
 use cluster::health::Cause;
@@ -9,16 +10,14 @@ use cluster::metadata::features::FAST_FAILOVER;
 use cluster::replication::history::Histories;
 use cluster::replication::timing::{LeaderLog, Stopwatch};
 use cluster::replication::{IsrProposal, Leadership};
-use reactor::{budget, host};
+use reactor::host;
 use storage::log::Log;
 
 use super::{ReplicationState, Role};
 use crate::context::CoreContext;
+use crate::context::health::Health;
 use crate::partition::Partition;
 use crate::placement::PartitionId;
-
-/// A partition that has not started by then has failed.
-const STARTING_US_MAX: i64 = 120_000_000;
 
 /// What the leaders of one core share.
 pub(crate) struct ReplicaTiming {
@@ -28,8 +27,8 @@ pub(crate) struct ReplicaTiming {
     awaited: RefCell<Option<Vec<PartitionId>>>,
     /// The brokers whose exclusion has been reported.
     reported: RefCell<Vec<i32>>,
-    /// The partitions that an ISR member has not fetched since this core began to lead them, with that time.
-    starting: RefCell<VecDeque<(PartitionId, i64)>>,
+    /// The slow brokers that core 0 has last been told of.
+    slow: RefCell<Vec<i32>>,
 }
 
 #[derive(Default)]
@@ -53,8 +52,13 @@ impl PartitionTiming {
 impl ReplicaTiming {
     pub(crate) fn new(context: Rc<CoreContext>) -> Self {
         let histories = RefCell::new(Histories::new(context.config.failover.tolerance_ms as i64 * 1000));
-        let (awaited, reported, starting) = Default::default();
-        Self { context, histories, awaited, reported, starting }
+        Self {
+            context,
+            histories,
+            awaited: RefCell::default(),
+            reported: RefCell::default(),
+            slow: RefCell::default(),
+        }
     }
 
     /// Follows the brokers' registrations, and reports the exclusions. Called periodically.
@@ -74,48 +78,27 @@ impl ReplicaTiming {
                 reported.push(id);
             }
         }
+        self.report_slow_brokers(histories.slow_brokers(now_us()));
     }
 
-    /// See [`Histories::allow_for_setup`].
-    pub(crate) fn allow_for_setup(&self) {
-        self.histories.borrow_mut().allow_for_setup(now_us());
-    }
-
-    /// Call on every core for a partition that is new or has a new leader.
-    pub(crate) fn await_start(&self, id: PartitionId) {
-        self.allow_for_setup();
-        if self.leads_followers(id) {
-            let mut starting = self.starting.borrow_mut();
-            starting.push_back((id, now_us()));
-            self.histories.borrow_mut().set_starting(starting.len(), now_us());
+    /// Core 0 passes them on to the controller, as evidence for a demotion.
+    fn report_slow_brokers(&self, brokers: Vec<i32>) {
+        if self.slow.replace(brokers.clone()) != brokers {
+            let core = self.context.core;
+            drop(self.context.mailbox.on_unmetered(0, move |health: &Rc<Health>| {
+                health.set_slow_replicas(core, brokers);
+                Box::pin(ready(()))
+            }));
         }
-    }
-
-    /// Forgets the partitions that have started. Called periodically.
-    pub(crate) async fn check_starts(&self, has_started: impl Fn(PartitionId) -> bool) {
-        let count = self.starting.borrow().len();
-        for _ in 0..count {
-            budget::yield_if_spent().await;
-            let (mut starting, now_us) = (self.starting.borrow_mut(), now_us());
-            let Some((id, since_us)) = starting.pop_front() else { return };
-            if self.leads_followers(id) && !has_started(id) && now_us - since_us < STARTING_US_MAX {
-                starting.push_back((id, since_us));
-            } else {
-                self.histories.borrow_mut().set_starting(starting.len(), now_us);
-            }
-        }
-    }
-
-    fn leads_followers(&self, id: PartitionId) -> bool {
-        let (context, image) = (&self.context, self.context.image.borrow());
-        let partition = image.topics.by_id(id.topic).and_then(|it| it.partition(id.index));
-        partition.is_some_and(|it| it.leader == context.config.node_id && it.isr.len() > 1)
-            && context.owner(id) == context.core
     }
 
     /// Returns the time of the tick and its partitions, or `None` if the ticks should end.
     pub(crate) fn tick(&self) -> Option<(i64, Vec<PartitionId>)> {
-        let (now_us, awaited) = (now_us(), self.awaited.take().filter(|it| !it.is_empty())?);
+        let Some(awaited) = self.awaited.take().filter(|it| !it.is_empty()) else {
+            self.histories.borrow_mut().stop_ticking();
+            return None;
+        };
+        let now_us = now_us();
         self.awaited.replace(Some(Vec::with_capacity(awaited.len())));
         self.histories.borrow_mut().tick(now_us);
         Some((now_us, awaited))
@@ -190,11 +173,9 @@ impl Partition {
         Some(removal.proposal)
     }
 
-    /// Whether every follower in the ISR has fetched in this leader epoch.
-    pub(crate) fn has_isr_fetched(&self) -> bool {
-        let Some(replica) = &*self.replica.borrow() else { return true };
-        matches!(&*replica.role.borrow(), Role::Leader(Some(it))
-            if it.isr().iter().all(|id| !it.has_replica(*id) || it.isr_member_has_reached(*id, 0)))
+    /// See [`Histories::record_start`].
+    pub(super) fn record_follower_start(&self, id: i32) {
+        self.log_dir.borrow().cluster().replica_timing().histories.borrow_mut().record_start(id, now_us());
     }
 
     /// Whether a follower must stay outside the ISR although it may have caught up.

@@ -6,6 +6,7 @@ use reactor::host;
 
 use protocol::error_code::ErrorCode;
 
+use crate::broker_connections::BrokerError;
 use crate::partition::Partition;
 use crate::partition::follower::{ApplyFetchError, FetchPosition};
 use crate::tier::remote_prefix::PrefixError;
@@ -19,6 +20,8 @@ pub(super) enum FetchError {
     NoEndpoint,
     #[error(transparent)]
     Peer(#[from] PeerError),
+    #[error(transparent)]
+    Query(#[from] BrokerError),
     #[error("malformed response: {0}")]
     Malformed(String),
     #[error("the leader responded with {}", .0.name())]

@@ -31,6 +31,11 @@ impl Handover {
     /// Call when the fetcher gets a partition, or one of its partitions a new leader epoch.
     pub(super) fn start(&self) {
         self.has_started.update(|it| it || !self.is_in_progress());
+        self.extend();
+    }
+
+    /// Call when a partition can be fetched again. That casts no doubt on the connection.
+    pub(super) fn extend(&self) {
         self.until_ns.set(host().now_ns() + DURATION.as_nanos() as u64);
         self.record_change();
     }

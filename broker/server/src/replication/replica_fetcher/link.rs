@@ -34,8 +34,6 @@ pub(super) struct Link {
     pub(super) window: Window,
     /// The partitions that the last request retried after a failure.
     pub(super) retried: Vec<(Rc<FollowerState>, FetchPosition)>,
-    /// For other requests while fetches are in flight.
-    spare_peer: Option<Peer>,
     /// When each fetch in flight was sent.
     sent_ns: VecDeque<u64>,
     /// The window of the last request, beyond which the leader responds at once.
@@ -86,7 +84,6 @@ impl Link {
             session,
             window: Window::default(),
             retried: Vec::new(),
-            spare_peer: None,
             sent_ns: VecDeque::new(),
             announced_window: 0,
             has_news: false,
@@ -100,14 +97,6 @@ impl Link {
 
     pub(super) fn in_flight(&self) -> usize {
         self.sent_ns.len()
-    }
-
-    /// A connection to the leader with no request in flight.
-    pub(super) fn idle_peer(&mut self, new_peer: impl FnOnce(&Peer) -> Peer) -> &mut Peer {
-        match self.in_flight() {
-            0 => &mut self.peer,
-            _ => self.spare_peer.get_or_insert_with(|| new_peer(&self.peer)),
-        }
     }
 
     /// Gives up whatever an ended session has left in flight.
@@ -150,7 +139,7 @@ impl Link {
         let due_ns = now_ns + u64::from(request.untagged.max_wait_ms.unsigned_abs()) * 1_000_000;
         self.response_due_ns = due_ns + 2 * self.window.round_trip_ns();
         self.announced_window = request.pacing.map_or(0, |it| usize::from(it.window));
-        (self.has_news, self.spare_peer) = (false, None);
+        self.has_news = false;
         self.peer.start(request, timeout).await
     }
 

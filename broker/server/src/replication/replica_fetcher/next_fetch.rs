@@ -2,7 +2,7 @@
 //!
 //! A partition enters that set when a response or a metadata change names it. It stays as long as its
 //! position can change without either: while it is left out of the session, failing, writing or not
-//! settled. One whose log is closed leaves it until the opener puts it back.
+//! settled. One with [`FileWork`] leaves it until that has ended.
 
 use std::rc::Rc;
 
@@ -11,6 +11,7 @@ use protocol::messages::fetch_request::ReplicaState;
 use reactor::host;
 
 use super::failures::FetchError;
+use super::file_work::FileWork;
 use super::link::Link;
 use super::session::Session;
 use super::{FollowerState, Lane, ReplicaFetcher, WRITE_WAIT_MAX};
@@ -24,14 +25,10 @@ impl FollowerState {
         self.backoff_until_ns.get() <= now_ns
     }
 
-    /// Whether it is still writing what the backlog's lane has fetched. The others do not wait for that.
-    fn is_writing_backlog(&self, now_ns: u64) -> bool {
-        let is_new_in_lane = now_ns < self.on_trial_until_ns.get() && self.reported.get().is_none();
-        is_new_in_lane && self.partition.is_opening_or_writing()
-    }
-
-    fn needs_opener(&self) -> bool {
-        self.partition.log().is_none() && !self.is_slow.get() && !self.partition.history.is_awaiting_repair()
+    /// Whether it is new in its fetcher, with writes that are from the backlog's lane or need new files.
+    fn may_write_long(&self, now_ns: u64) -> bool {
+        let needs_files = || self.partition.log().is_some_and(|log| log.needs_file_work());
+        self.reported.get().is_none() && (now_ns < self.on_trial_until_ns.get() || needs_files())
     }
 
     fn continued_position(&self, session: &Session) -> Option<FetchPosition> {
@@ -42,18 +39,14 @@ impl FollowerState {
 impl Replication {
     /// Passes the new positions to the session. A partition that does not continue a stream first gets time
     /// to store its whole log.
-    pub(super) async fn update_session(
-        self: &Rc<Self>,
-        fetcher: &ReplicaFetcher,
-        link: &mut Link,
-    ) -> Result<(), FetchError> {
+    pub(super) async fn update_session(self: &Rc<Self>, fetcher: &ReplicaFetcher, link: &mut Link) {
         if !link.session.is_incremental() {
             link.session.clear();
             fetcher.changed.borrow_mut().extend(fetcher.partitions.borrow().keys());
         }
         let now_ns = host().now_ns();
         fetcher.handover.take_changes();
-        self.prepare_changed(fetcher, link, now_ns).await?;
+        self.prepare_changed(fetcher, link, now_ns).await;
         // Order: after the last await, so that each partition is fetched from the leader of the epoch that
         // the request names.
         let (partitions, mut changed) = (fetcher.partitions.borrow(), fetcher.changed.borrow_mut());
@@ -61,7 +54,10 @@ impl Replication {
         let mut leaving = Vec::new();
         link.retried.clear();
         changed.retain(|&id| {
-            match partitions.get(&id).filter(|it| !it.awaits_opener.get()) {
+            match partitions.get(&id) {
+                // A stream continues while its records wait for their files.
+                Some(it) if it.is_busy() && it.continued_position(&link.session).is_some() => return false,
+                Some(it) if it.is_busy() => {}
                 Some(it) if it.is_due(now_ns) && it.lane(now_ns) != fetcher.lane => leaving.push(it.clone()),
                 Some(follower) => return !self.update_position(follower, link, now_ns),
                 None => {}
@@ -71,13 +67,11 @@ impl Replication {
         });
         drop((partitions, changed));
         leaving.into_iter().for_each(|follower| self.change_lane(fetcher, follower, now_ns));
-        Ok(())
     }
 
     /// Returns whether only a response or a metadata change can alter the position.
     fn update_position(&self, follower: &Rc<FollowerState>, link: &mut Link, now_ns: u64) -> bool {
         let (partition, id) = (&follower.partition, follower.partition.id());
-        follower.is_slow.set(follower.is_slow.get() && partition.is_opening_or_writing());
         let is_due = follower.is_due(now_ns)
             && !self.throttles.is_throttled(ThrottleSide::Follower, id, self.context.config.node_id);
         let (position, is_all_stored) = match follower.continued_position(&link.session).filter(|_| is_due) {
@@ -121,34 +115,30 @@ impl Replication {
         }
     }
 
-    /// Prepares the changed partitions for their next fetch, with one deadline for all.
-    async fn prepare_changed(
-        self: &Rc<Self>,
-        fetcher: &ReplicaFetcher,
-        link: &mut Link,
-        now_ns: u64,
-    ) -> Result<(), FetchError> {
-        let (closed, busy): (Vec<_>, Vec<_>) = {
+    /// Prepares the changed partitions that have no position to report.
+    async fn prepare_changed(self: &Rc<Self>, fetcher: &ReplicaFetcher, link: &Link, now_ns: u64) {
+        let mut unready: Vec<_> = {
             let (partitions, changed) = (fetcher.partitions.borrow(), fetcher.changed.borrow());
-            let changed =
-                changed.iter().filter_map(|id| partitions.get(id)).filter(|it| !it.awaits_opener.get());
+            let changed = changed.iter().filter_map(|id| partitions.get(id));
             changed
-                .filter(|it| it.is_due(now_ns) && it.partition.next_fetch_position().is_none())
-                .filter(|it| it.continued_position(&link.session).is_none())
-                .filter(|it| !it.is_writing_backlog(now_ns))
+                .filter(|it| {
+                    !it.is_busy() && it.is_due(now_ns) && it.continued_position(&link.session).is_none()
+                })
+                .filter(|it| it.partition.next_fetch_position().is_none())
                 .cloned()
-                .partition(|it| it.needs_opener())
+                .collect()
         };
-        closed.into_iter().rev().for_each(|follower| self.open_later(fetcher, follower));
-        let deadline_ns = now_ns + WRITE_WAIT_MAX.as_nanos() as u64;
-        if with_deadline(deadline_ns, self.until_written(fetcher, &busy)).await.is_none() {
-            busy.iter().for_each(|it| it.is_slow.set(it.partition.is_opening_or_writing()));
+        unready.retain(|follower| !self.defer(fetcher, follower, link, now_ns));
+        if unready.is_empty() {
+            return;
         }
-        for follower in busy.iter().take_while(|_| !self.context.is_closing()) {
+        let deadline_ns = now_ns + WRITE_WAIT_MAX.as_nanos() as u64;
+        if with_deadline(deadline_ns, self.until_written(fetcher, &unready)).await.is_none() {
+            let overdue = unready.iter().filter(|it| it.partition.is_opening_or_writing());
+            overdue.for_each(|it| self.stop_waiting_for(fetcher, it.clone()));
+        }
+        for follower in unready.iter().filter(|it| it.is_due(now_ns) && it.partition.position().is_some()) {
             let partition = &follower.partition;
-            if !follower.is_due(now_ns) || partition.position().is_none() {
-                continue;
-            }
             if partition.history.has_stale_checkpoints() {
                 let health = follower.health.borrow();
                 self.replica_fetchers.reporter.report_failure(
@@ -157,34 +147,44 @@ impl Replication {
                     fetcher.leader_id,
                     &FetchError::StaleCheckpoints,
                 );
-            } else if partition.has_doubtful_start() && host().now_ns() < deadline_ns {
-                let checked = self.verify_log_start(partition, self.idle_peer(link)).await;
-                self.back_off_after(checked, fetcher, follower)?;
+            } else if partition.has_doubtful_start() {
+                self.start_file_work(fetcher, follower.clone(), FileWork::VerifyStart);
             }
         }
-        if busy.iter().any(|it| it.partition.history.has_stale_checkpoints()) {
+        if unready.iter().any(|it| it.partition.history.has_stale_checkpoints()) {
             self.maintenance.save_stale_checkpoints();
         }
-        Ok(())
+    }
+
+    /// Returns whether the next fetch goes without the partition. Only a session that is not pipelined waits
+    /// for ordinary writes.
+    fn defer(
+        self: &Rc<Self>,
+        fetcher: &ReplicaFetcher,
+        follower: &Rc<FollowerState>,
+        link: &Link,
+        now_ns: u64,
+    ) -> bool {
+        let partition = &follower.partition;
+        let is_awaited = !link.session.is_pipelined() && !follower.may_write_long(now_ns);
+        if partition.history.is_awaiting_repair() {
+            follower.is_behind.set(true);
+            self.back_off(fetcher, follower, &FetchError::Corrupt);
+        } else if partition.log().is_none() {
+            self.start_file_work(fetcher, follower.clone(), FileWork::Open);
+        } else if partition.is_opening_or_writing() && !is_awaited {
+            self.start_file_work(fetcher, follower.clone(), FileWork::Write(None));
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Waits for the partitions' writes. One group commit makes all of them durable, so the loop effectively
     /// waits once.
-    async fn until_written(&self, fetcher: &ReplicaFetcher, busy: &[Rc<FollowerState>]) {
-        for follower in busy.iter().take_while(|_| !self.context.is_closing()) {
-            let partition = &follower.partition;
-            if partition.history.is_awaiting_repair() {
-                follower.is_behind.set(true);
-                self.back_off(fetcher, follower, &FetchError::Corrupt);
-            } else if follower.is_slow.get() {
-                let health = follower.health.borrow();
-                self.replica_fetchers.reporter.report_failure(
-                    &health,
-                    partition,
-                    fetcher.leader_id,
-                    &FetchError::SlowDisk,
-                );
-            } else if let Err(error) = partition.until_written().await {
+    async fn until_written(&self, fetcher: &ReplicaFetcher, followers: &[Rc<FollowerState>]) {
+        for follower in followers.iter().take_while(|_| !self.context.is_closing()) {
+            if let Err(error) = follower.partition.until_written().await {
                 self.back_off(fetcher, follower, &FetchError::Storage(error));
             }
         }

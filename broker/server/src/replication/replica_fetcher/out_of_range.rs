@@ -4,10 +4,10 @@
 use std::rc::Rc;
 
 use client::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, OffsetQuery, found_offset};
-use client::peer::Peer;
 use protocol::error_code::ErrorCode;
 
 use super::failures::FetchError;
+use crate::broker_connections::Lane;
 use crate::partition::Partition;
 use crate::partition::follower::FetchPosition;
 use crate::partition::truncation::Truncation;
@@ -18,13 +18,29 @@ impl Replication {
     /// the leader's start is discarded and restarts there.
     pub(super) async fn handle_offset_out_of_range(
         self: &Rc<Self>,
+        leader_id: i32,
         partition: &Rc<Partition>,
         position: FetchPosition,
-        peer: &mut Peer,
     ) -> Result<(), FetchError> {
-        let end = self.query_leader_offset(partition, position, LATEST, peer).await?;
-        let start = self.query_leader_offset(partition, position, EARLIEST, peer).await?;
-        let Some(log) = partition.log_if_at(position) else { return Ok(()) };
+        self.move_into_range(leader_id, partition, position).await?;
+        if self.skips_tiered_records(partition) {
+            self.start_from_tier(leader_id, partition).await
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn move_into_range(
+        &self,
+        leader_id: i32,
+        partition: &Rc<Partition>,
+        position: FetchPosition,
+    ) -> Result<(), FetchError> {
+        let end = self.query_leader_offset(leader_id, partition, position, LATEST).await?;
+        let start = self.query_leader_offset(leader_id, partition, position, EARLIEST).await?;
+        let Some(log) = partition.log_if_at(position).filter(|_| !self.context.is_closing()) else {
+            return Ok(());
+        };
         if end < position.offset {
             return Ok(partition.truncate_diverged(&log, end).await?);
         }
@@ -45,12 +61,12 @@ impl Replication {
 
     /// Verifies the log's start against the leader's log start offset.
     pub(super) async fn verify_log_start(
-        self: &Rc<Self>,
+        &self,
+        leader_id: i32,
         partition: &Rc<Partition>,
-        peer: &mut Peer,
     ) -> Result<(), FetchError> {
         let Some(position) = partition.position() else { return Ok(()) };
-        let start = match self.query_leader_offset(partition, position, EARLIEST, peer).await {
+        let start = match self.query_leader_offset(leader_id, partition, position, EARLIEST).await {
             Err(FetchError::Unauthorized(_)) if partition.lacks_segments() => 0,
             // This precaution needs more permissions than fetching does, and Kafka does without it.
             Err(FetchError::Unauthorized(_)) => position.offset,
@@ -58,7 +74,7 @@ impl Replication {
         };
         let missing = partition.log().and_then(|log| partition.missing_offsets(&log));
         if missing.is_some_and(|it| start < it.end) {
-            match self.query_leader_offset(partition, position, EARLIEST_LOCAL, peer).await {
+            match self.query_leader_offset(leader_id, partition, position, EARLIEST_LOCAL).await {
                 // A repair could not finish, and would hide from the leader what this replica has.
                 Ok(first_stored) if start < first_stored => return Err(FetchError::MissingOnLeader),
                 Ok(_)
@@ -70,22 +86,23 @@ impl Replication {
         let Some(log) = partition.log_if_at(position).filter(|_| !self.context.is_closing()) else {
             return Ok(());
         };
-        let checked = partition.check_start(&log, position.leader_epoch, start).await;
-        self.resume_leading(partition);
-        Ok(checked?)
+        Ok(partition.check_start(&log, position.leader_epoch, start).await?)
     }
 
     pub(super) async fn query_leader_offset(
         &self,
+        leader_id: i32,
         partition: &Partition,
         position: FetchPosition,
         timestamp: i64,
-        peer: &mut Peer,
     ) -> Result<i64, FetchError> {
         let (topic, leader_epoch, config) =
             (&*partition.dir().topic, position.leader_epoch, &self.context.config);
         let query = OffsetQuery { topic, partition: partition.dir().partition, leader_epoch, timestamp };
-        let response = peer.send(&query.request(config.node_id), config.replication.socket_timeout).await?;
+        let response = self
+            .brokers
+            .send_to_broker(leader_id, Lane::LeaderOffsets, &query.request(config.node_id))
+            .await?;
         found_offset(&response)
             .map_err(FetchError::of_partition)?
             .ok_or_else(|| FetchError::Malformed("ListOffsets returned no offset".to_owned()))

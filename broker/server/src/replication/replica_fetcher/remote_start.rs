@@ -1,24 +1,21 @@
 //! Restarts a follower at the end of a remote segment, when its leader no longer has the records locally
 //! (OFFSET_MOVED_TO_TIERED_STORAGE).
 //!
-//! This runs in a task of its own, while the partition is left out of the fetches. The store may be slow, and
-//! reading the metadata topic may need this very fetcher to replicate it.
+//! The fetcher must not wait for this. The store may be slow, and reading the metadata topic may need this very
+//! fetcher to replicate it.
 
 use std::rc::Rc;
 
 use client::list_offsets::{EARLIEST, EARLIEST_LOCAL};
-use client::peer::Peer;
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
-use reactor::host;
 use storage::checkpoint::EpochStart;
-use storage::disk::Class;
 use storage::leader_epochs::LeaderEpochs;
 use storage::wait::Semaphore;
 
 use super::failures::FetchError;
-use super::{FollowerState, ReplicaFetcher};
+use crate::broker_connections::Lane;
 use crate::partition::Partition;
 use crate::partition::follower::FetchPosition;
 use crate::partition::truncation::Truncation;
@@ -28,7 +25,7 @@ use crate::tier::Tier;
 use crate::tier::remote_prefix::{PrefixError, PrefixQuery};
 use crate::tier::status::Operation;
 
-/// Limits a core's concurrent restarts, each of which has a connection and a download.
+/// Limits a core's concurrent restarts, each of which has a download.
 pub(super) struct RemoteStarts(Semaphore);
 
 impl Default for RemoteStarts {
@@ -38,33 +35,17 @@ impl Default for RemoteStarts {
 }
 
 impl Replication {
-    pub(super) fn start_from_tier(
+    pub(super) async fn start_from_tier(
         self: &Rc<Self>,
-        fetcher: &ReplicaFetcher,
-        follower: &Rc<FollowerState>,
+        leader_id: i32,
+        partition: &Rc<Partition>,
     ) -> Result<(), FetchError> {
         // Fetching from the leader's local start offset instead is not safe: if elected, this replica would
         // announce that offset as the log start offset, and the others would delete everything below it.
         let tier = self.tier.clone().ok_or(FetchError::Tiered)?;
-        let Some(position) = follower.partition.position() else { return Ok(()) };
-        let fetcher = self.replica_fetchers.fetchers.borrow()[&(fetcher.leader_id, fetcher.lane)].clone();
-        let (this, follower) = (self.clone(), follower.clone());
-        follower.backoff_until_ns.set(u64::MAX);
-        let restarting = async move {
-            let _permit = this.replica_fetchers.remote_starts.0.acquire_one().await;
-            let result = this.restart_follower(&tier, fetcher.leader_id, &follower.partition, position).await;
-            match result {
-                // The new leader epoch has ended the backoff.
-                _ if follower.partition.leader_epoch.get() != position.leader_epoch => {}
-                Ok(()) => {
-                    follower.backoff_until_ns.set(0);
-                    fetcher.handover.start();
-                }
-                Err(error) => this.back_off(&fetcher, &follower, &error),
-            }
-        };
-        host().spawn(Class::Append, Box::pin(restarting));
-        Ok(())
+        let Some(position) = partition.position() else { return Ok(()) };
+        let _permit = self.replica_fetchers.remote_starts.0.acquire_one().await;
+        self.restart_follower(&tier, leader_id, partition, position).await
     }
 
     /// Whether a follower skips all tiered records, including those that its leader still has (KIP-1023).
@@ -86,12 +67,10 @@ impl Replication {
         if unchanged_log().is_none() {
             return Ok(());
         }
-        let address = self.context.broker_address(leader_id).ok_or(FetchError::NoEndpoint)?;
-        let peer = &mut self.brokers.new_peer(address, self.fetcher_client_id());
-        let start_offset = self.query_leader_offset(partition, position, EARLIEST, peer).await?;
-        let local_start = self.query_leader_offset(partition, position, EARLIEST_LOCAL, peer).await?;
+        let start_offset = self.query_leader_offset(leader_id, partition, position, EARLIEST).await?;
+        let local_start = self.query_leader_offset(leader_id, partition, position, EARLIEST_LOCAL).await?;
         let required_offset = (local_start - 1).max(start_offset);
-        let epochs = self.query_leader_epochs(partition, position, required_offset, peer).await?;
+        let epochs = self.query_leader_epochs(leader_id, partition, position, required_offset).await?;
         let (remote_id, leader) =
             (partition.remote_id(), PrefixQuery { start_offset, required_offset, epochs });
         let prefix = match tier.prefixes.load(&remote_id, &leader, self.skips_tiered_records(partition)).await
@@ -109,25 +88,23 @@ impl Replication {
             return Err(FetchError::Rejected(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE));
         }
         tracing::info!(partition = %partition.dir(), start_offset, offset, "restarting the log after the records in the object store");
-        let restarted = partition.truncate(&log, Truncation::RestartAfter(prefix)).await;
-        self.resume_leading(partition);
-        Ok(restarted?)
+        Ok(partition.truncate(&log, Truncation::RestartAfter(prefix)).await?)
     }
 
     /// Queries the leader's epochs from `offset` on. Kafka uses only the first, which does not show whether
     /// an unclean election has replaced the end of a remote segment.
     async fn query_leader_epochs(
         &self,
+        leader_id: i32,
         partition: &Partition,
         position: FetchPosition,
         offset: i64,
-        peer: &mut Peer,
     ) -> Result<LeaderEpochs, FetchError> {
         let (mut newest_first, mut epoch, mut known_from) = (Vec::new(), position.leader_epoch, i64::MAX);
         while known_from > offset {
             let (previous, start_offset) = match epoch {
                 ..=0 => (-1, 0),
-                _ => self.query_epoch_end(partition, position, epoch - 1, peer).await?,
+                _ => self.query_epoch_end(leader_id, partition, position, epoch - 1).await?,
             };
             if start_offset >= known_from {
                 // The leader has no earlier epoch.
@@ -142,10 +119,10 @@ impl Replication {
     /// The leader's largest epoch that is not above `leader_epoch`, and its end offset.
     async fn query_epoch_end(
         &self,
+        leader_id: i32,
         partition: &Partition,
         position: FetchPosition,
         leader_epoch: i32,
-        peer: &mut Peer,
     ) -> Result<(i32, i64), FetchError> {
         let (config, current_leader_epoch) = (&self.context.config, position.leader_epoch);
         let query = OffsetForLeaderPartition {
@@ -157,7 +134,7 @@ impl Replication {
             OffsetForLeaderTopic { topic: partition.dir().topic.to_string(), partitions: vec![query] };
         let request = OffsetForLeaderEpochRequest { replica_id: config.node_id, topics: vec![topic] };
         let response: OffsetForLeaderEpochResponse =
-            peer.send(&request, config.replication.socket_timeout).await?;
+            self.brokers.send_to_broker(leader_id, Lane::LeaderOffsets, &request).await?;
         match response.topics.first().and_then(|topic| topic.partitions.first()) {
             Some(it) if it.error_code != 0 => Err(FetchError::of_partition(ErrorCode(it.error_code))),
             Some(it) if it.end_offset >= 0 && it.leader_epoch <= leader_epoch => {

@@ -9,9 +9,11 @@ use reactor::{budget, host};
 use storage::log::Log;
 
 use super::failures::{self, FetchError};
+use super::file_work::FileWork;
 use super::link::{Link, Write};
 use super::window::Content;
 use super::{FollowerState, Lane, ReplicaFetcher};
+use crate::partition::Partition;
 use crate::partition::follower::FetchPosition;
 use crate::placement::PartitionId;
 use crate::replication::Replication;
@@ -62,11 +64,7 @@ impl Replication {
             _ => Content::Records,
         };
         let write = Write { waits: Vec::new(), bytes: response.records_bytes };
-        self.replica_fetchers.responses_in_progress.update(|it| it + 1);
-        let result =
-            Applying { replication: self, fetcher, link, unseen, content, write }.run(&response).await;
-        self.replica_fetchers.responses_in_progress.update(|it| it - 1);
-        result?;
+        Applying { replication: self, fetcher, link, unseen, content, write }.run(&response).await;
         failures::fetch_succeeded(&fetcher.failures, fetcher.leader_id);
         for (follower, position) in &link.retried {
             let (partition, health) = (&follower.partition, follower.health.borrow());
@@ -86,7 +84,7 @@ impl Replication {
 }
 
 impl Applying<'_> {
-    async fn run(mut self, response: &FetchResponseView<'_>) -> Result<(), FetchError> {
+    async fn run(mut self, response: &FetchResponseView<'_>) {
         let mut read_offsets = response.pipeline.iter().flat_map(|it| &it.read_offsets).copied();
         for topic in response.topics() {
             let TopicKey::Id(topic_id) = topic.key else { continue };
@@ -96,23 +94,22 @@ impl Applying<'_> {
                     budget::yield_if_spent().await;
                 }
                 let id = PartitionId { topic: topic_id, index: fetched.index };
-                self.process_partition(id, &fetched, read_offsets.next()).await?;
+                self.process_partition(id, &fetched, read_offsets.next());
             }
         }
         self.link.window.record_response(self.content);
         if !self.write.waits.is_empty() {
             self.link.add_write(self.write);
         }
-        Ok(())
     }
 
-    async fn process_partition(
+    fn process_partition(
         &mut self,
         id: PartitionId,
         fetched: &FetchedPartition<'_>,
         read_offset: Option<i64>,
-    ) -> Result<(), FetchError> {
-        let Some(position) = self.link.session.expected(id, self.unseen) else { return Ok(()) };
+    ) {
+        let Some(position) = self.link.session.expected(id, self.unseen) else { return };
         self.fetcher.changed.borrow_mut().insert(id);
         self.count_records(id, fetched.records_at.len());
         // The log accepts a gap, as compaction leaves them, so the offset of the read has to be checked. An
@@ -130,21 +127,37 @@ impl Applying<'_> {
                 true => self.break_stream(id),
                 false => self.link.session.reset(),
             }
-            return Ok(());
+            return;
         };
-        let generation = follower.partition.history.generation();
-        let result = self.apply(&follower, log.clone(), position, fetched).await;
-        if is_append && result.is_ok() && follower.partition.history.generation() == generation {
-            self.link.session.set_received(id, Some(log.end_offset()));
-            follower.is_behind.set(log.end_offset() < fetched.high_watermark);
-            if self.link.session.is_pipelined() && log.end_offset() > position.offset {
-                self.write.waits.push((follower.clone(), log.acknowledged(log.end_offset())));
+        match apply(&follower.partition, &log, position, fetched) {
+            Ok(None) => {
+                self.link.session.set_received(id, Some(log.end_offset()));
+                follower.is_behind.set(log.end_offset() < fetched.high_watermark);
+                if log.end_offset() > position.offset {
+                    self.await_write(follower, &log, fetched.records_at.len());
+                }
             }
-        } else {
-            self.break_stream(id);
+            Ok(Some(work)) => {
+                self.break_stream(id);
+                self.replication.start_file_work(self.fetcher, follower, work);
+            }
+            Err(error) => {
+                self.break_stream(id);
+                self.replication.back_off(self.fetcher, &follower, &error);
+            }
         }
-        self.replication.resume_leading(&follower.partition);
-        self.replication.back_off_after(result, self.fetcher, &follower)
+    }
+
+    /// No producer waits for the backlog's lane, which may fetch much more than its disk takes.
+    fn await_write(&mut self, follower: Rc<FollowerState>, log: &Rc<Log>, bytes: usize) {
+        if self.fetcher.lane == Lane::InSync
+            && log.needs_file_work()
+            && let Some(work) = self.replication.replica_fetchers.file_work.admit_write(bytes)
+        {
+            self.replication.start_file_work(self.fetcher, follower, work);
+        } else if self.link.session.is_pipelined() {
+            self.write.waits.push((follower, log.acknowledged(log.end_offset())));
+        }
     }
 
     fn count_records(&mut self, id: PartitionId, bytes: usize) {
@@ -166,28 +179,23 @@ impl Applying<'_> {
         self.link.session.set_received(id, None);
         self.link.record_news();
     }
+}
 
-    async fn apply(
-        &mut self,
-        follower: &Rc<FollowerState>,
-        log: Rc<Log>,
-        position: FetchPosition,
-        fetched: &FetchedPartition<'_>,
-    ) -> Result<(), FetchError> {
-        let (replication, partition) = (self.replication, &follower.partition);
-        match fetched.error_code {
-            ErrorCode::NONE => Ok(partition.apply_fetched(log, position, fetched).await?),
-            ErrorCode::OFFSET_OUT_OF_RANGE => {
-                replication
-                    .handle_offset_out_of_range(partition, position, replication.idle_peer(self.link))
-                    .await?;
-                match replication.skips_tiered_records(partition) {
-                    true => replication.start_from_tier(self.fetcher, follower),
-                    false => Ok(()),
-                }
-            }
-            ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => replication.start_from_tier(self.fetcher, follower),
-            error => Err(FetchError::of_partition(error)),
+/// Appends the records, or returns the work that must come before the next fetch.
+fn apply(
+    partition: &Rc<Partition>,
+    log: &Rc<Log>,
+    position: FetchPosition,
+    fetched: &FetchedPartition<'_>,
+) -> Result<Option<FileWork>, FetchError> {
+    match fetched.error_code {
+        ErrorCode::NONE => {
+            let mismatch = partition.apply_fetched(log, position.leader_epoch, fetched)?;
+            Ok(mismatch
+                .map(|it| FileWork::Truncate(FetchPosition { offset: log.end_offset(), ..position }, it)))
         }
+        ErrorCode::OFFSET_OUT_OF_RANGE => Ok(Some(FileWork::OutOfRange(position))),
+        ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => Ok(Some(FileWork::StartFromTier)),
+        error => Err(FetchError::of_partition(error)),
     }
 }

@@ -61,11 +61,35 @@ impl Case {
     }
 }
 
-const GROUPS: [&[Case]; 7] =
-    [STOPPED_NODES, PAUSED_LEADERS, BROKEN_LINKS, SLOW_NODES, FALSE_ALARMS, FLAPPING, SETTINGS];
+const GROUPS: [&[Case]; 9] = [
+    HANDOVERS,
+    MANY_PARTITIONS,
+    STOPPED_NODES,
+    PAUSED_LEADERS,
+    BROKEN_LINKS,
+    SLOW_NODES,
+    FALSE_ALARMS,
+    FLAPPING,
+    SETTINGS,
+];
 const ALL: &[Shape] = &[Three, Active, Dedicated, Five];
 
+const HANDOVERS: &[Case] = &[
+    case("handover", &[Three, Active, Dedicated], Trial::hands_over_acks_1),
+    case("restarts", &[Three], |it| it.restarts_each_node(1000, 1, 500)),
+    case("failed-handover", &[Dedicated], Trial::truncates_in_bulk),
+];
+
+/// One request creates at most 9,999 partitions. The cluster has a few more.
+const MANY_PARTITIONS: &[Case] = &[
+    case("restarts-wide", &[Three], |it| it.restarts_each_node(9_999, 50, 1000)),
+    case("freeze-wide", &[Active], |it| it.survives_a_freeze(9_999, 50, 2000)),
+    case("first-writes", &[Three], Trial::ignores_first_writes),
+    case("hung-disk-in-bulk", &[Three], Trial::leaves_a_hung_disk_during_creation),
+];
+
 const STOPPED_NODES: &[Case] = &[
+    case("freeze-coordinator", &[Three, Active], Trial::coordinates_during_a_freeze),
     case("freeze", ALL, |it| it.pauses_at_most(&Freeze(vec![it.victim]), 1000, 500)),
     case("power-cut", &[Three, Active], |it| {
         it.pauses_at_most(&Down(vec![it.victim], Crash::PowerLoss), 1000, 500)
@@ -123,6 +147,8 @@ const SLOW_NODES: &[Case] = &[
     case("slow-disk", &[Three, Active], |it| it.regains_its_latency(&StallingDisk(vec![it.victim], 300))),
     case("slow-sync", &[Three, Active], |it| it.regains_its_latency(&SlowSync(vec![it.victim], 60))),
     case("backlog", &[Three, Dedicated], Trial::copies_a_backlog),
+    case("backlog-below-min-isr", &[Three], Trial::rejoins_after_its_backlog),
+    case("throttled", &[Three, Active], Trial::demotes_a_throttled_leader),
 ];
 
 const FALSE_ALARMS: &[Case] = &[
@@ -192,6 +218,18 @@ mod tests {
         };
         let failures: Vec<_> = variants(cases).filter_map(|(name, ..)| failure(name)).collect();
         assert!(failures.is_empty(), "{failures:#?}");
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_planned_handover_is_brief_and_truncates_nothing() {
+        check(HANDOVERS);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn many_partitions_prolong_no_pause() {
+        check(MANY_PARTITIONS);
     }
 
     #[test]

@@ -17,6 +17,8 @@ use crate::three_brokers::gray_faults::{ALL_PORTS, GrayFault, between};
 use crate::topology::{Layout, Topology, Voters};
 use crate::world::World;
 
+mod coordinators;
+mod leader_changes;
 mod paused_leader;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,126 @@
+//! Every threshold of failure detection, and the order that they must keep.
+//!
+//! `replica_latency_tolerance_ms` is added to each comparison of a node with its peers.
+
+use std::time::Duration;
+
+const fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+// All detectors
+
+/// A tick that is this late shows that the node itself was not running.
+pub const PAUSE: Duration = ms(200);
+/// One witness cannot tell a sick peer from a broken link.
+pub const WITNESSES_MIN: usize = 2;
+/// A node is slow once it has been so for this long. A node's own lateness is remembered as long.
+pub const SLOWNESS: Duration = ms(3000);
+/// The time constants of the usual delay. It rises slowly, so that a gradual decline does not become usual.
+pub const USUAL_FALL: Duration = ms(1000);
+pub const USUAL_RISE: Duration = ms(600_000);
+/// How long a node stays out after its first failure, and at most. The maximum also forgives one relapse.
+pub const HOLD_MIN: Duration = ms(1000);
+pub const HOLD_MAX: Duration = ms(60_000);
+
+// Health checks
+
+/// How often witnesses, the judge and the leader lease expect a tick.
+pub const TICK: Duration = ms(100);
+pub const TICKS_PER_CHECK: u32 = 2;
+const CHECK_INTERVAL: Duration = TICK.saturating_mul(TICKS_PER_CHECK);
+/// The shortest wait that can be silence: five ticks, also with the default tolerance.
+pub const SILENCE: Duration = ms(450);
+/// Some work on all partitions holds a healthy node's core.
+pub const SILENCE_PER_PARTITION: Duration = Duration::from_micros(5);
+/// A wait is silence only at this multiple of the delays that are common at the time.
+pub const SILENCE_FACTOR: u32 = 3;
+/// A link is slow at this multiple of its usual round trip, and of the best other link's.
+pub const SLOW_LINK_FACTOR: u32 = 2;
+/// The longest wait that is not silence. A first contact, with its handshakes, may always take it.
+pub const SILENCE_MAX: Duration = ms(3000);
+
+// The controller's verdicts
+
+/// A broker whose reports are missing for this long has stopped reporting.
+pub const MISSING: Duration = CHECK_INTERVAL.saturating_mul(2);
+pub const REPORT_LIFETIME: Duration = ms(1000);
+/// Leaders learn of a verdict before the demotion, or they would readmit the broker at once.
+pub const NOTICE: Duration = CHECK_INTERVAL;
+
+// A leader that may have been replaced
+
+pub const LEASE_TERM: Duration = ms(400);
+/// The time for the last reports of a pause to reach the controller, and for its verdict to be committed.
+pub const VERDICT_DELAY: Duration = ms(2000);
+/// A node that hears from nobody for this long has probably been replaced.
+pub const ISOLATION: Duration = ms(1500);
+/// From then on, it asks its cores whether followers still fetch. These need not be neighbors.
+pub const ISOLATION_SUSPECTED: Duration = ms(1000);
+
+// A voter's disk
+
+/// An active controller reports a disk operation that takes this long.
+pub const CONTROLLER_STALL: Duration = ms(800);
+/// A broker tells its neighbors when its voter has waited this long for the disk.
+pub const VOTER_STALL: Duration = ms(1200);
+
+// Replicas
+
+/// How often a leader judges the replicas that it waits for.
+pub const REPLICA_TICK: Duration = ms(25);
+/// Longer than a hiccup of 0.3 s, and short enough for the controller to commit the change within 0.5 s.
+pub const FOLLOWER_STALL: Duration = ms(350);
+/// A new leader disturbs every client of the partition.
+pub const LEADER_STALL: Duration = ms(1500);
+/// For a replica's first records. A follower may be opening the log, or in a fetch backoff of a second.
+pub const COLD_STALL: Duration = ms(2000);
+/// For a broker that has stalled on another partition, and has stored nothing since.
+pub const KNOWN_STALL: Duration = REPLICA_TICK.saturating_mul(2);
+/// A stall of a replica or a controller is this multiple of what the others take.
+pub const STALL_FACTOR: u32 = 4;
+/// A replica is slow at this multiple of what the others take, and of what it used to.
+pub const SLOW_REPLICA_FACTOR: u32 = 3;
+/// A sample stands for at most this long, so that no verdict rests on fewer than six.
+pub const SAMPLE_WEIGHT_MAX: Duration = SLOWNESS.checked_div(6).unwrap();
+/// Without writes there is no new evidence, and the old expires after this long.
+pub const EVIDENCE_LIFETIME: Duration = ms(5000);
+/// Brokers that share a stall may emerge from it this far apart.
+pub const SHARED_STALL_SPREAD: Duration = ms(2000);
+/// Under overload, single waits scatter this far beyond the delay that all replicas have in common.
+pub const SCATTER_FACTOR: u32 = 16;
+/// The time constant and the limit of that delay.
+pub const COMMON_DELAY_PERIOD: Duration = ms(2000);
+pub const COMMON_DELAY_MAX: Duration = ms(500);
+
+/// For the timing of replicas, which runs for every append.
+pub const fn micros(duration: Duration) -> i64 {
+    duration.as_micros() as i64
+}
+
+const fn ascend(mut durations: &[Duration]) -> bool {
+    while let [first, rest @ ..] = durations {
+        if matches!(rest.first(), Some(next) if first.as_nanos() >= next.as_nanos()) {
+            return false;
+        }
+        durations = rest;
+    }
+    true
+}
+
+// A lease survives a tick that is no pause, and expires before its holder can be replaced.
+const _: () = assert!(ascend(&[TICK.saturating_add(PAUSE), LEASE_TERM, SILENCE, SILENCE_MAX]));
+// A silent broker has missed its reports, and those of its witnesses still count.
+const _: () = assert!(ascend(&[CHECK_INTERVAL, MISSING, SILENCE, REPORT_LIFETIME, VERDICT_DELAY]));
+// A broker is demoted before its verdict ends, and before it turns its clients away.
+const _: () = assert!(ascend(&[NOTICE, HOLD_MIN, HOLD_MAX]));
+const _: () = assert!(ascend(&[SILENCE.saturating_add(NOTICE), ISOLATION_SUSPECTED, ISOLATION]));
+// A leader's pause is not taken for a follower's stall.
+const _: () = assert!(ascend(&[KNOWN_STALL, REPLICA_TICK.saturating_add(PAUSE), FOLLOWER_STALL]));
+// A stalled controller is replaced before anything needs its decision.
+const _: () = assert!(ascend(&[FOLLOWER_STALL, CONTROLLER_STALL, VOTER_STALL, LEADER_STALL, COLD_STALL]));
+// Slowness is found before it expires or becomes usual.
+const _: () = assert!(ascend(&[USUAL_FALL, SLOWNESS, EVIDENCE_LIFETIME, USUAL_RISE]));
+// No sample overshoots an average.
+const _: () =
+    assert!(ascend(&[SAMPLE_WEIGHT_MAX, USUAL_FALL]) && ascend(&[SAMPLE_WEIGHT_MAX, COMMON_DELAY_PERIOD]));

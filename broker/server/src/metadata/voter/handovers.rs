@@ -1,0 +1,83 @@
+//! The active controller's side of a planned handover. Before it commits a decision that takes leaderships from
+//! healthy brokers, it has them stop appending and lets their ISRs catch up.
+//!
+//! Controllers open no connections to brokers, so each broker keeps a PollHandovers request waiting. Brokers that
+//! send none, such as Apache Kafka's, are not awaited. Safety does not depend on any of this.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use protocol::messages::PollHandoversResponse;
+use protocol::messages::poll_handovers_response::Handover;
+use reactor::timeout::with_timeout;
+
+use crate::promise::Notifier;
+
+/// How long a leader waits for its ISR.
+pub(crate) const CATCH_UP_MAX: Duration = Duration::from_millis(300);
+/// How long the controller waits for a leader. All other decisions wait too.
+const RESPONSE_MAX: Duration = CATCH_UP_MAX.saturating_add(Duration::from_millis(200));
+/// How long a leader holds appends if the controller does not commit its decision.
+pub(crate) const HOLD_MAX: Duration = RESPONSE_MAX.saturating_mul(2);
+/// How long a poll waits.
+pub(crate) const POLL_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(in crate::metadata) struct Handovers {
+    /// The brokers that poll, unless they have missed a deadline since.
+    leaders: RefCell<BTreeMap<i32, Rc<Leader>>>,
+    /// Notified when a broker polls.
+    polls: Notifier,
+}
+
+#[derive(Default)]
+struct Leader {
+    /// What the next poll returns.
+    due: Cell<Option<PollHandoversResponse>>,
+    /// From when handovers are due until the poll after the one that returns them.
+    is_catching_up: Cell<bool>,
+    /// The number of the latest poll. An earlier one may be on a dead connection.
+    poll: Cell<u64>,
+    changes: Notifier,
+}
+
+impl Handovers {
+    /// Waits until these brokers are ready to hand over, or for a bounded time.
+    pub(super) async fn prepare(&self, planned: BTreeMap<i32, Vec<Handover>>, metadata_end_offset: i64) {
+        let mut awaited = Vec::new();
+        for (id, handovers) in planned {
+            let Some(leader) = self.leaders.borrow().get(&id).cloned() else { continue };
+            leader.due.set(Some(PollHandoversResponse {
+                metadata_end_offset,
+                handovers,
+                ..Default::default()
+            }));
+            leader.is_catching_up.set(true);
+            leader.changes.notify_all();
+            awaited.push((id, leader));
+        }
+        let are_ready = || awaited.iter().all(|(_, it)| !it.is_catching_up.get());
+        with_timeout(RESPONSE_MAX, self.polls.until_true(are_ready)).await;
+        for (broker, _) in awaited.iter().filter(|(_, it)| it.is_catching_up.get()) {
+            tracing::info!(broker, "moving the leaderships of a broker that has not prepared for it in time");
+            self.leaders.borrow_mut().remove(broker);
+        }
+    }
+
+    /// Records that the broker is ready for its last handovers, and waits for the next.
+    pub(in crate::metadata) async fn poll(&self, broker: i32) -> PollHandoversResponse {
+        let leader = self.leaders.borrow_mut().entry(broker).or_default().clone();
+        let poll = leader.poll.get() + 1;
+        leader.poll.set(poll);
+        leader.changes.notify_all();
+        if let Some(due) = leader.due.take() {
+            return due;
+        }
+        leader.is_catching_up.set(false);
+        self.polls.notify_all();
+        let outcome = || if leader.poll.get() == poll { leader.due.take().map(Some) } else { Some(None) };
+        with_timeout(POLL_MAX, leader.changes.until(outcome)).await.flatten().unwrap_or_default()
+    }
+}
