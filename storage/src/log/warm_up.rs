@@ -15,8 +15,9 @@ use crate::segment::{OnDisk, PREALLOCATION_BYTES_MIN};
 use crate::syncer::Syncer;
 
 impl Log {
-    /// Whether [`Self::warm_up`] should precede the next flush.
-    pub(crate) fn is_cold(&self) -> bool {
+    /// Whether the log has yet to prepare its files for its first flush.
+    #[doc(hidden)]
+    pub fn is_cold(&self) -> bool {
         self.bulk.is_some() && !self.state.borrow().is_warm
     }
 

@@ -26,7 +26,7 @@ pub(crate) const POLL_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(in crate::metadata) struct Handovers {
-    /// The brokers that poll, unless they have missed a deadline since.
+    /// The brokers that poll, unless they have missed two deadlines since.
     leaders: RefCell<BTreeMap<i32, Rc<Leader>>>,
     /// Notified when a broker polls.
     polls: Notifier,
@@ -38,6 +38,8 @@ struct Leader {
     due: Cell<Option<PollHandoversResponse>>,
     /// From when handovers are due until the poll after the one that returns them.
     is_catching_up: Cell<bool>,
+    /// It has missed a deadline since its last poll. That alone does not cost it the next step's handover.
+    is_late: Cell<bool>,
     /// The number of the latest poll. An earlier one may be on a dead connection.
     poll: Cell<u64>,
     changes: Notifier,
@@ -60,9 +62,11 @@ impl Handovers {
         }
         let are_ready = || awaited.iter().all(|(_, it)| !it.is_catching_up.get());
         with_timeout(RESPONSE_MAX, self.polls.until_true(are_ready)).await;
-        for (broker, _) in awaited.iter().filter(|(_, it)| it.is_catching_up.get()) {
+        for (broker, leader) in awaited.iter().filter(|(_, it)| it.is_catching_up.get()) {
             tracing::info!(broker, "moving the leaderships of a broker that has not prepared for it in time");
-            self.leaders.borrow_mut().remove(broker);
+            if leader.is_late.replace(true) {
+                self.leaders.borrow_mut().remove(broker);
+            }
         }
     }
 
@@ -71,6 +75,7 @@ impl Handovers {
         let leader = self.leaders.borrow_mut().entry(broker).or_default().clone();
         let poll = leader.poll.get() + 1;
         leader.poll.set(poll);
+        leader.is_late.set(false);
         leader.changes.notify_all();
         if let Some(due) = leader.due.take() {
             return due;
@@ -79,5 +84,35 @@ impl Handovers {
         self.polls.notify_all();
         let outcome = || if leader.poll.get() == poll { leader.due.take().map(Some) } else { Some(None) };
         with_timeout(POLL_MAX, leader.changes.until(outcome)).await.flatten().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use futures_util::FutureExt;
+    use reactor::Plan;
+    use storage::disk::LocalFuture;
+
+    use super::*;
+
+    async fn miss_deadlines() {
+        let handovers = Handovers::default();
+        let step = || handovers.prepare(BTreeMap::from([(1, vec![Handover::default()])]), 0);
+        let is_awaited = || step().now_or_never().is_none();
+        assert!(!is_awaited(), "it has never polled");
+        assert!(handovers.poll(1).now_or_never().is_none());
+        step().await;
+        assert!(is_awaited());
+        step().await;
+        assert!(!is_awaited());
+    }
+
+    #[test]
+    fn a_broker_is_awaited_until_it_has_missed_two_deadlines() {
+        let main = || -> LocalFuture<'static, ()> { Box::pin(miss_deadlines()) };
+        let plan = Plan { pin: reactor::Pin::Off, ..Plan::new(1, Vec::new()) };
+        reactor::start(plan, Arc::new(main)).unwrap().join().unwrap();
     }
 }

@@ -1,5 +1,5 @@
 //! Runs a partition's file work in a task of its own, so that its fetcher keeps replicating the others. The
-//! fetcher reports no position for the partition until that task has ended.
+//! fetcher starts no new stream for the partition until that task has ended.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -51,6 +51,14 @@ impl Default for FileWorkLimits {
 impl FileWorkLimits {
     pub(super) fn admit_write(&self, bytes: usize) -> Option<FileWork> {
         self.unwritten_bytes.try_acquire(bytes).map(|permit| FileWork::Write(Some(permit)))
+    }
+
+    /// Runs work that may truncate a log, and that a shutdown awaits. Do not cancel the future.
+    pub(super) async fn truncating<T>(&self, work: impl Future<Output = T>) -> T {
+        self.truncations.update(|it| it + 1);
+        let output = Box::pin(work).await;
+        self.truncations.update(|it| it - 1);
+        output
     }
 
     pub(super) fn is_truncating(&self) -> bool {
@@ -145,11 +153,8 @@ impl Replication {
             FileWork::Open => Ok(partition.opened().await.map(drop)?),
             FileWork::Write(_permit) => Ok(partition.until_written().await?),
             FileWork::Truncate(position, mismatch) => {
-                let truncations = &self.replica_fetchers.file_work.truncations;
-                truncations.update(|it| it + 1);
-                let resolved = Box::pin(partition.resolve_mismatch(position, mismatch)).await;
-                truncations.update(|it| it - 1);
-                Ok(resolved?)
+                let resolving = partition.resolve_mismatch(position, mismatch);
+                Ok(self.replica_fetchers.file_work.truncating(resolving).await?)
             }
             FileWork::OutOfRange(position) => {
                 Box::pin(self.handle_offset_out_of_range(leader_id, partition, position)).await

@@ -55,8 +55,11 @@ impl Replication {
         link.retried.clear();
         changed.retain(|&id| {
             match partitions.get(&id) {
-                // A stream continues while its records wait for their files.
-                Some(it) if it.is_busy() && it.continued_position(&link.session).is_some() => return false,
+                // A stream continues while its records wait for their files. Each task's end reports more.
+                Some(it) if it.is_busy() && it.continued_position(&link.session).is_some() => {
+                    self.update_position(it, link, now_ns);
+                    return false;
+                }
                 Some(it) if it.is_busy() => {}
                 Some(it) if it.is_due(now_ns) && it.lane(now_ns) != fetcher.lane => leaving.push(it.clone()),
                 Some(follower) => return !self.update_position(follower, link, now_ns),

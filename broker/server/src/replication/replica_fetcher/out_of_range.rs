@@ -1,10 +1,12 @@
 //! Handles a follower whose offsets do not fit its leader's log (OFFSET_OUT_OF_RANGE), using ListOffsets to
 //! get the leader's log start and end offsets.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use client::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, OffsetQuery, found_offset};
 use protocol::error_code::ErrorCode;
+use storage::log::Log;
 
 use super::failures::FetchError;
 use crate::broker_connections::Lane;
@@ -41,22 +43,7 @@ impl Replication {
         let Some(log) = partition.log_if_at(position).filter(|_| !self.context.is_closing()) else {
             return Ok(());
         };
-        if end < position.offset {
-            return Ok(partition.truncate_diverged(&log, end).await?);
-        }
-        if start > position.offset {
-            tracing::info!(partition = %partition.dir(), start, "the local log ends before the leader's log start offset; discarding it and restarting there");
-            partition.truncate(&log, Truncation::RestartAt(start)).await?;
-            return Ok(partition.check_start(&log, position.leader_epoch, start).await?);
-        }
-        // A leader cannot look up an epoch later than its own, and rejects every fetch that names one.
-        if position.last_epoch > position.leader_epoch
-            && !partition.is_electable()
-            && let Some((_, offset)) = log.end_offset_for_epoch(position.leader_epoch)
-        {
-            return Ok(partition.truncate_diverged(&log, offset).await?);
-        }
-        Err(FetchError::OutOfRange { start, end })
+        self.replica_fetchers.file_work.truncating(fit_log(partition, &log, position, start..end)).await
     }
 
     /// Verifies the log's start against the leader's log start offset.
@@ -86,7 +73,8 @@ impl Replication {
         let Some(log) = partition.log_if_at(position).filter(|_| !self.context.is_closing()) else {
             return Ok(());
         };
-        Ok(partition.check_start(&log, position.leader_epoch, start).await?)
+        let checking = partition.check_start(&log, position.leader_epoch, start);
+        Ok(self.replica_fetchers.file_work.truncating(checking).await?)
     }
 
     pub(super) async fn query_leader_offset(
@@ -107,4 +95,29 @@ impl Replication {
             .map_err(FetchError::of_partition)?
             .ok_or_else(|| FetchError::Malformed("ListOffsets returned no offset".to_owned()))
     }
+}
+
+async fn fit_log(
+    partition: &Rc<Partition>,
+    log: &Rc<Log>,
+    position: FetchPosition,
+    leader_offsets: Range<i64>,
+) -> Result<(), FetchError> {
+    let Range { start, end } = leader_offsets;
+    if end < position.offset {
+        return Ok(partition.truncate_diverged(log, end).await?);
+    }
+    if start > position.offset {
+        tracing::info!(partition = %partition.dir(), start, "the local log ends before the leader's log start offset; discarding it and restarting there");
+        partition.truncate(log, Truncation::RestartAt(start)).await?;
+        return Ok(partition.check_start(log, position.leader_epoch, start).await?);
+    }
+    // A leader cannot look up an epoch later than its own, and rejects every fetch that names one.
+    if position.last_epoch > position.leader_epoch
+        && !partition.is_electable()
+        && let Some((_, offset)) = log.end_offset_for_epoch(position.leader_epoch)
+    {
+        return Ok(partition.truncate_diverged(log, offset).await?);
+    }
+    Err(FetchError::OutOfRange { start, end })
 }

@@ -148,10 +148,12 @@ impl Applying<'_> {
         }
     }
 
-    /// No producer waits for the backlog's lane, which may fetch much more than its disk takes.
+    /// No producer waits for the backlog's lane, which may fetch much more than its disk takes. A session that
+    /// is not pipelined waits for a roll, because the partition's return would cost it its connection.
     fn await_write(&mut self, follower: Rc<FollowerState>, log: &Rc<Log>, bytes: usize) {
         if self.fetcher.lane == Lane::InSync
             && log.needs_file_work()
+            && (self.link.session.is_pipelined() || log.is_cold())
             && let Some(work) = self.replication.replica_fetchers.file_work.admit_write(bytes)
         {
             self.replication.start_file_work(self.fetcher, follower, work);

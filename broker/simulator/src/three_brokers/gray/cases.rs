@@ -152,6 +152,7 @@ const SLOW_NODES: &[Case] = &[
 ];
 
 const FALSE_ALARMS: &[Case] = &[
+    case("rolls", &[Three], Trial::acknowledges_during_rolls).at_distance(20),
     case("hiccup", &[Three, Active], |it| it.changes_nothing(&Freeze(vec![it.victim]), 300, 5)),
     case("all-pause", &[Three, Five], |it| it.changes_nothing(&Freeze(it.all.clone()), 1200, 3)),
     case("all-pause-long", &[Three, Dedicated], |it| it.changes_nothing(&Freeze(it.all.clone()), 15_000, 2)),

@@ -77,6 +77,21 @@ impl Trial {
         self.expect("partition changes", self.epochs().partitions, ..=0);
     }
 
+    /// Every batch starts a segment, so the followers always have files to create.
+    pub(in super::super) fn acknowledges_during_rolls(&mut self) {
+        self.suffers(&SlowSync(self.all.clone(), FSYNC_MS));
+        create(&self.run, WIDE, &[[self.victim, self.peer, self.third]], &[("segment.ms", "1")]);
+        let writer = WideWriter::start(&self.run.clients, WIDE, 0..1, ACKS_ALL);
+        self.await_rounds(&writer, 2);
+        let rollers = [(); 4].map(|()| WideWriter::start(&self.run.clients, WIDE, 0..1, 1));
+        let set_interval =
+            |ms| rollers.iter().for_each(|it| _ = it.replace_interval(Duration::from_millis(ms)));
+        set_interval(5);
+        self.during(&writer, "pause ms", 200, |it| it.run_ms(1000));
+        set_interval(500);
+        self.expect("partition changes", self.epochs().partitions, ..=0);
+    }
+
     /// A follower's disk hangs just as it has many new partitions to start on.
     pub(in super::super) fn leaves_a_hung_disk_during_creation(&mut self) {
         create(&self.run, WIDE, &vec![[self.peer, self.third, self.victim]; 1500], &[]);
