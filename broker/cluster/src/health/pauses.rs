@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::thresholds::{PAUSE, SLOWNESS};
+use super::thresholds::{EVIDENCE_WINDOW, PAUSE};
 
 /// All times are readings of the monotonic clock.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl PauseDetector {
         if was_paused {
             self.running_since = now;
         }
-        self.peaks.retain(|(at, peak)| *peak > lateness && now.saturating_sub(*at) < SLOWNESS);
+        self.peaks.retain(|(at, peak)| *peak > lateness && now.saturating_sub(*at) < EVIDENCE_WINDOW);
         self.peaks.push_back((now, lateness));
         Tick { running: elapsed.min(self.period + PAUSE), was_paused, lateness: self.peaks[0].1 }
     }

@@ -10,12 +10,14 @@ const fn ms(count: u64) -> Duration {
 
 // All detectors
 
-/// A tick that is this late shows that the node itself was not running.
-pub const PAUSE: Duration = ms(200);
+/// A tick that is this late shows that the node itself was not running, and has missed a check.
+pub const PAUSE: Duration = CHECK_INTERVAL;
 /// One witness cannot tell a sick peer from a broken link.
 pub const WITNESSES_MIN: usize = 2;
-/// A node is slow once it has been so for this long. A node's own lateness is remembered as long.
-pub const SLOWNESS: Duration = ms(3000);
+/// A delay stands out at this multiple of what is usual for its node, and of what the others take.
+pub const OUTLIER_FACTOR: u32 = 3;
+/// An observation counts for this long, and a node is slow once it has been so throughout.
+pub const EVIDENCE_WINDOW: Duration = ms(3000);
 /// The time constants of the usual delay. It rises slowly, so that a gradual decline does not become usual.
 pub const USUAL_FALL: Duration = ms(1000);
 pub const USUAL_RISE: Duration = ms(600_000);
@@ -33,10 +35,6 @@ const CHECK_INTERVAL: Duration = TICK.saturating_mul(TICKS_PER_CHECK);
 pub const SILENCE: Duration = ms(450);
 /// Some work on all partitions holds a healthy node's core.
 pub const SILENCE_PER_PARTITION: Duration = Duration::from_micros(5);
-/// A wait is silence only at this multiple of the delays that are common at the time.
-pub const SILENCE_FACTOR: u32 = 3;
-/// A link is slow at this multiple of its usual round trip, and of the best other link's.
-pub const SLOW_LINK_FACTOR: u32 = 2;
 /// The longest wait that is not silence. A first contact, with its handshakes, may always take it.
 pub const SILENCE_MAX: Duration = ms(3000);
 
@@ -75,22 +73,11 @@ pub const FOLLOWER_STALL: Duration = ms(350);
 pub const LEADER_STALL: Duration = ms(1500);
 /// For a replica's first records. A follower may be opening the log, or in a fetch backoff of a second.
 pub const COLD_STALL: Duration = ms(2000);
-/// For a broker that has stalled on another partition, and has stored nothing since.
-pub const KNOWN_STALL: Duration = REPLICA_TICK.saturating_mul(2);
-/// A stall of a replica or a controller is this multiple of what the others take.
-pub const STALL_FACTOR: u32 = 4;
-/// A replica is slow at this multiple of what the others take, and of what it used to.
-pub const SLOW_REPLICA_FACTOR: u32 = 3;
 /// A sample stands for at most this long, so that no verdict rests on fewer than six.
-pub const SAMPLE_WEIGHT_MAX: Duration = SLOWNESS.checked_div(6).unwrap();
-/// Without writes there is no new evidence, and the old expires after this long.
-pub const EVIDENCE_LIFETIME: Duration = ms(5000);
-/// Brokers that share a stall may emerge from it this far apart.
-pub const SHARED_STALL_SPREAD: Duration = ms(2000);
+pub const SAMPLE_WEIGHT_MAX: Duration = EVIDENCE_WINDOW.checked_div(6).unwrap();
 /// Under overload, single waits scatter this far beyond the delay that all replicas have in common.
 pub const SCATTER_FACTOR: u32 = 16;
-/// The time constant and the limit of that delay.
-pub const COMMON_DELAY_PERIOD: Duration = ms(2000);
+/// The limit of that delay.
 pub const COMMON_DELAY_MAX: Duration = ms(500);
 
 /// For the timing of replicas, which runs for every append.
@@ -116,11 +103,8 @@ const _: () = assert!(ascend(&[CHECK_INTERVAL, MISSING, SILENCE, REPORT_LIFETIME
 const _: () = assert!(ascend(&[NOTICE, HOLD_MIN, HOLD_MAX]));
 const _: () = assert!(ascend(&[SILENCE.saturating_add(NOTICE), ISOLATION_SUSPECTED, ISOLATION]));
 // A leader's pause is not taken for a follower's stall.
-const _: () = assert!(ascend(&[KNOWN_STALL, REPLICA_TICK.saturating_add(PAUSE), FOLLOWER_STALL]));
+const _: () = assert!(ascend(&[REPLICA_TICK.saturating_add(PAUSE), FOLLOWER_STALL]));
 // A stalled controller is replaced before anything needs its decision.
 const _: () = assert!(ascend(&[FOLLOWER_STALL, CONTROLLER_STALL, VOTER_STALL, LEADER_STALL, COLD_STALL]));
-// Slowness is found before it expires or becomes usual.
-const _: () = assert!(ascend(&[USUAL_FALL, SLOWNESS, EVIDENCE_LIFETIME, USUAL_RISE]));
-// No sample overshoots an average.
-const _: () =
-    assert!(ascend(&[SAMPLE_WEIGHT_MAX, USUAL_FALL]) && ascend(&[SAMPLE_WEIGHT_MAX, COMMON_DELAY_PERIOD]));
+// No sample overshoots an average, and slowness is found before it becomes usual.
+const _: () = assert!(ascend(&[SAMPLE_WEIGHT_MAX, USUAL_FALL, EVIDENCE_WINDOW, USUAL_RISE]));

@@ -10,8 +10,7 @@ use protocol::messages::PeerHealthResponse;
 use protocol::messages::peer_health_request::ObservedPeer;
 
 use super::thresholds::{
-    SILENCE, SILENCE_FACTOR, SILENCE_MAX, SILENCE_PER_PARTITION, SLOW_LINK_FACTOR, SLOWNESS, TICK,
-    TICKS_PER_CHECK,
+    EVIDENCE_WINDOW, OUTLIER_FACTOR, SILENCE, SILENCE_MAX, SILENCE_PER_PARTITION, TICK, TICKS_PER_CHECK,
 };
 use super::{PeerState, Tick, UsualDelay};
 
@@ -73,7 +72,7 @@ struct Link {
 #[derive(Debug, Default)]
 struct Window(VecDeque<Duration>);
 
-const WINDOW_TICKS: usize = (SLOWNESS.as_millis() / TICK.as_millis()) as usize;
+const WINDOW_TICKS: usize = (EVIDENCE_WINDOW.as_millis() / TICK.as_millis()) as usize;
 const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
 const DENIAL_BACKOFF: Duration = Duration::from_secs(30);
 
@@ -134,7 +133,7 @@ impl Witness {
 
     fn assess(&mut self, target: Target, lateness: Duration) {
         let (tolerance, link) = (self.tolerance, &self.links[&target]);
-        let limit = SLOW_LINK_FACTOR * link.usual.get().unwrap_or_default() + tolerance;
+        let limit = OUTLIER_FACTOR * link.usual.get().unwrap_or_default() + tolerance;
         let is_delayed = link.delay() > Some(limit);
         let needs_reference = is_delayed || link.waiting.is_some();
         let references = self.others(target).filter(|it| needs_reference && it.is_answering());
@@ -148,7 +147,7 @@ impl Witness {
             link.is_silent |= link.confirmed >= patience;
         }
         let stands_out =
-            |reference: Duration| link.delays.min() > limit.max(SLOW_LINK_FACTOR * reference + tolerance);
+            |reference: Duration| link.delays.min() > limit.max(OUTLIER_FACTOR * reference + tolerance);
         link.is_slow = is_delayed && (link.is_slow || reference.is_some_and(stands_out));
         if let Some(delay) = link.delay()
             && !link.is_slow
@@ -259,7 +258,7 @@ impl Link {
 
     fn patience(&self, common: Duration) -> Duration {
         match self.answer.filter(|_| !self.is_logging_in) {
-            Some((round_trip, _)) => (SILENCE_FACTOR * common.max(round_trip)).min(SILENCE_MAX),
+            Some((round_trip, _)) => (OUTLIER_FACTOR * common.max(round_trip)).min(SILENCE_MAX),
             None => SILENCE_MAX,
         }
     }

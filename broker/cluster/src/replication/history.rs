@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use super::NEVER;
 use crate::health::thresholds::{
-    COMMON_DELAY_MAX, COMMON_DELAY_PERIOD, EVIDENCE_LIFETIME, REPLICA_TICK, SAMPLE_WEIGHT_MAX,
-    SHARED_STALL_SPREAD, SLOW_REPLICA_FACTOR, SLOWNESS, micros,
+    COMMON_DELAY_MAX, EVIDENCE_WINDOW, OUTLIER_FACTOR, REPLICA_TICK, SAMPLE_WEIGHT_MAX, micros,
 };
 use crate::health::{Cause, FlapDamper, PauseDetector, UsualDelay};
 
@@ -140,14 +139,14 @@ impl Histories {
     /// The delay that the replicas have recently had in common, which grows with the load.
     pub(super) fn common_delay_us(&self, now_us: i64) -> i64 {
         let (delay_us, sampled_us) = self.common;
-        if now_us - sampled_us < micros(EVIDENCE_LIFETIME) { delay_us } else { 0 }
+        if now_us - sampled_us < micros(EVIDENCE_WINDOW) { delay_us } else { 0 }
     }
 
     fn record_common_delay(&mut self, sample_us: i64, now_us: i64) {
         let (delay_us, weight_us) =
             (self.common_delay_us(now_us), (now_us - self.common.1).min(micros(SAMPLE_WEIGHT_MAX)));
         let change_us =
-            (sample_us.min(micros(COMMON_DELAY_MAX)) - delay_us) * weight_us / micros(COMMON_DELAY_PERIOD);
+            (sample_us.min(micros(COMMON_DELAY_MAX)) - delay_us) * weight_us / micros(EVIDENCE_WINDOW);
         self.common = (delay_us + change_us, now_us);
     }
 
@@ -169,7 +168,7 @@ impl Histories {
         it.sampled_us = now_us;
         let usual_us = it.usual_us().unwrap_or(if it.is_suspect { 0 } else { sample.own_us });
         let exceeds =
-            |delay_us: i64| sample.own_us > i64::from(SLOW_REPLICA_FACTOR) * delay_us + self.tolerance_us;
+            |delay_us: i64| sample.own_us > i64::from(OUTLIER_FACTOR) * delay_us + self.tolerance_us;
         // A leader that is throttled reads one follower's fetch before a break, and the other's after it.
         let lateness = || self.pauses.lateness_since(duration(now_us - sample.own_us), duration(now_us));
         let is_slow = exceeds(sample.others_us.max(usual_us)) && exceeds(micros(lateness()));
@@ -179,8 +178,8 @@ impl Histories {
                 it.usual.learn(duration(sample.own_us), duration(weight_us));
             }
         } else {
-            it.slow_us = (it.slow_us + weight_us).min(micros(SLOWNESS));
-            if it.slow_us == micros(SLOWNESS) {
+            it.slow_us = (it.slow_us + weight_us).min(micros(EVIDENCE_WINDOW));
+            if it.slow_us == micros(EVIDENCE_WINDOW) {
                 it.exclude(Cause::SlowReplica, now_us);
             }
         }
@@ -215,19 +214,19 @@ impl History {
     }
 
     pub(super) fn is_stalled(&self, now_us: i64) -> bool {
-        now_us - self.stalled_us < micros(EVIDENCE_LIFETIME)
+        now_us - self.stalled_us < micros(EVIDENCE_WINDOW)
     }
 
     pub(super) fn is_slow(&self, now_us: i64) -> bool {
         self.exclusion.is_some()
-            && self.slow_us > micros(SLOWNESS) / 2
-            && now_us - self.sampled_us < micros(EVIDENCE_LIFETIME)
+            && self.slow_us > micros(EVIDENCE_WINDOW) / 2
+            && now_us - self.sampled_us < micros(EVIDENCE_WINDOW)
     }
 
     /// The longest that any partition has recently waited for this broker.
     pub(super) fn peak_wait_us(&self, now_us: i64) -> i64 {
         let (wait_us, seen_us) = self.peak;
-        if now_us - seen_us < micros(SHARED_STALL_SPREAD) { wait_us } else { 0 }
+        if now_us - seen_us < micros(EVIDENCE_WINDOW) { wait_us } else { 0 }
     }
 
     pub(super) fn record_wait(&mut self, wait_us: i64, now_us: i64) {
@@ -255,11 +254,11 @@ impl History {
 
     fn has_recovered(&self, now_us: i64) -> bool {
         now_us >= self.held_until_us
-            && (self.slow_us == 0 || now_us - self.sampled_us >= micros(EVIDENCE_LIFETIME))
+            && (self.slow_us == 0 || now_us - self.sampled_us >= micros(EVIDENCE_WINDOW))
     }
 
     fn expire(&mut self, now_us: i64) {
-        if now_us - self.sampled_us >= micros(EVIDENCE_LIFETIME) {
+        if now_us - self.sampled_us >= micros(EVIDENCE_WINDOW) {
             self.slow_us = 0;
         }
         if self.has_recovered(now_us) && !self.is_stalled(now_us) {

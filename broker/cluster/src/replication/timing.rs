@@ -9,7 +9,7 @@ use super::history::{Histories, Sample};
 use super::{IsrProposal, Leadership, Limits};
 use crate::health::Cause;
 use crate::health::thresholds::{
-    COLD_STALL, FOLLOWER_STALL, KNOWN_STALL, LEADER_STALL, SCATTER_FACTOR, STALL_FACTOR, WITNESSES_MIN,
+    COLD_STALL, FOLLOWER_STALL, LEADER_STALL, OUTLIER_FACTOR, REPLICA_TICK, SCATTER_FACTOR, WITNESSES_MIN,
     micros,
 };
 
@@ -227,7 +227,7 @@ impl Stopwatch {
         let Some(history) = histories.get(replica.id) else { return false };
         let wait_us = replica.wait_us(now_us).min(now_us - histories.running_since_us());
         let (wait_us, stall_us) = if history.is_stalled(now_us) {
-            (wait_us, micros(KNOWN_STALL))
+            (wait_us, micros(REPLICA_TICK))
         } else if wait_us < i64::from(SCATTER_FACTOR) * histories.common_delay_us(now_us) {
             return false;
         } else if replica.is_warm && history.usual_us().is_some() {
@@ -238,7 +238,7 @@ impl Stopwatch {
         };
         let is_far_beyond = |other_us: i64| {
             wait_us
-                >= (other_us + stall_us).max(i64::from(STALL_FACTOR) * other_us) + histories.tolerance_us()
+                >= (other_us + stall_us).max(i64::from(OUTLIER_FACTOR) * other_us) + histories.tolerance_us()
         };
         let is_witness = |it: &&Replica| {
             let waited_us = histories.get(it.id).map(|of| of.peak_wait_us(now_us).max(it.wait_us(now_us)));

@@ -217,7 +217,7 @@ fn a_replica_returns_when_it_has_recovered_or_is_needed() {
             "2.3 stalled 3, 3.3 back 3, 64.3 stalled 3, 65.3 back 3",
         ),
         ("fast again", run(), |id, at| fault(id == 3 && at < 7000, at, 100), "5.0 slow 3, 10.1 back 3"),
-        ("the writes end", Run { writes_ms: 0..6000, ..run() }, SLOW, "5.0 slow 3, 11.0 back 3"),
+        ("the writes end", Run { writes_ms: 0..6000, ..run() }, SLOW, "5.0 slow 3, 9.0 back 3"),
         (
             "another member stalls",
             run(),

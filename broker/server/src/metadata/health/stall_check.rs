@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use cluster::health::Target;
-use cluster::health::thresholds::{CONTROLLER_STALL, STALL_FACTOR};
+use cluster::health::thresholds::{CONTROLLER_STALL, OUTLIER_FACTOR};
 use reactor::host;
 use storage::disk::Class;
 
@@ -29,7 +29,7 @@ impl StallCheck {
         }
         let (this, voter, started) = (self.clone(), voter.clone(), now());
         let writing = async move {
-            let is_quick = voter.probe_disk().await && STALL_FACTOR * (now() - started) <= CONTROLLER_STALL;
+            let is_quick = voter.probe_disk().await && OUTLIER_FACTOR * (now() - started) <= CONTROLLER_STALL;
             this.overtaken.set(is_quick.then_some(controller));
             this.is_writing.set(false);
         };
