@@ -272,12 +272,12 @@ fn heartbeat_that_waits_for_a_decision_has_renewed_the_session() {
 }
 
 #[test]
-fn stall_of_the_controller_counts_for_two_ticks() {
+fn stall_of_the_controller_counts_until_it_is_a_pause() {
     let mut cluster = Cluster::probed();
     cluster.now_ms = 61_000;
     cluster.run_until(61_500);
     cluster.run_with_heartbeats(&[1, 2], 80_000);
-    let left_ms = TIMEOUT_MS - 1000 - 2 * (TIMEOUT_MS / TICKS_PER_TIMEOUT);
+    let left_ms = TIMEOUT_MS - 1000 - TIMEOUT_MS / TICKS_PER_TIMEOUT - 200;
     assert_eq!(cluster.fencings, [(61_000 + left_ms, 3, Failure::SessionExpired)]);
 }
 

@@ -6,14 +6,13 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use cluster::metadata::Partition as Registered;
-use protocol::fetch::FetchedPartition;
+use protocol::fetch::{EpochEndOffset, FetchedPartition};
 use protocol::records::batch::BatchError;
 use protocol::records::legacy::entries;
 use reactor::host;
 use storage::Error;
 use storage::log::{AppendError, Log, Offsets, Stamp};
 
-use super::mismatch::Mismatch;
 use super::truncation::Truncation;
 use super::{Partition, State};
 
@@ -114,6 +113,17 @@ impl FollowerState {
         self.leader_start.set(0);
         self.start_checked_in.set(None);
     }
+}
+
+/// How a fetch response does not fit the log.
+pub(crate) enum Mismatch {
+    /// The leader's log has this epoch in place of the requested one, or ends it earlier.
+    Epoch(EpochEndOffset, LeaderOffsets),
+    /// The leader has other batches or another epoch from this offset on.
+    From(i64),
+    /// Kafka: DeleteRecords may put the log start offset inside a batch, which is still stored in full. The
+    /// records are kept, because the leader refuses a fetch from their base offset.
+    StartInBatch { base_offset: i64, records: Vec<u8>, offsets: LeaderOffsets },
 }
 
 impl Partition {

@@ -6,19 +6,8 @@ use protocol::fetch::EpochEndOffset;
 use storage::log::Log;
 
 use super::Partition;
-use super::follower::{ApplyFetchError, FetchPosition, LeaderOffsets};
+use super::follower::{ApplyFetchError, FetchPosition, Mismatch};
 use super::truncation::Truncation;
-
-/// How a fetch response does not fit the log.
-pub(crate) enum Mismatch {
-    /// The leader's log has this epoch in place of the requested one, or ends it earlier.
-    Epoch(EpochEndOffset, LeaderOffsets),
-    /// The leader has other batches or another epoch from this offset on.
-    From(i64),
-    /// Kafka: DeleteRecords may put the log start offset inside a batch, which is still stored in full. The
-    /// records are kept, because the leader refuses a fetch from their base offset.
-    StartInBatch { base_offset: i64, records: Vec<u8>, offsets: LeaderOffsets },
-}
 
 impl Partition {
     /// Truncates the log, unless it no longer ends at `position`.

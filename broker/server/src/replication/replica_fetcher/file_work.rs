@@ -12,8 +12,7 @@ use storage::wait::{Permit, Semaphore};
 
 use super::failures::FetchError;
 use super::{FollowerState, ReplicaFetcher, WRITE_WAIT_MAX};
-use crate::partition::follower::FetchPosition;
-use crate::partition::mismatch::Mismatch;
+use crate::partition::follower::{FetchPosition, Mismatch};
 use crate::replication::Replication;
 
 /// Enough for the logs to share the fsyncs of the bulk queue.
@@ -104,9 +103,12 @@ impl Replication {
         }
         // The partition may have another leader by now.
         let fetchers = self.replica_fetchers.fetchers.borrow();
-        for current in fetchers.values().filter(|it| it.partitions.borrow().contains_key(&partition.id())) {
+        for current in fetchers.values() {
+            let Some(follower) = current.partitions.borrow().get(&partition.id()).cloned() else { continue };
             current.changed.borrow_mut().insert(partition.id());
-            if failure.is_none() {
+            if follower.reported.get().is_some() {
+                current.handover.record_change();
+            } else if failure.is_none() {
                 current.handover.extend();
             }
         }

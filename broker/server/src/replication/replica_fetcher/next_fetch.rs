@@ -60,7 +60,7 @@ impl Replication {
                     self.update_position(it, link, now_ns);
                     return false;
                 }
-                Some(it) if it.is_busy() => {}
+                Some(it) if it.is_busy() => it.reported.set(None),
                 Some(it) if it.is_due(now_ns) && it.lane(now_ns) != fetcher.lane => leaving.push(it.clone()),
                 Some(follower) => return !self.update_position(follower, link, now_ns),
                 None => {}
