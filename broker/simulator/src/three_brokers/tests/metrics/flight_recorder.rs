@@ -308,8 +308,9 @@ fn waits_for_memory_for_the_disk_and_for_a_slow_reader_are_named() {
         clients.wait_for("the disconnection", async move { drop(holder) });
     });
     behind_an_incomplete_request[..3].iter().for_each(|it| check(it, "memory", "queued.max.request.bytes"));
-    // The two slower ones have also waited for this one.
-    assert_near(stage_us(&behind_an_incomplete_request[2], "memory"), DELAY_US);
+    // The two slower ones have also waited for this one. Free memory is found within a retry interval of 64 ms.
+    let waited_us = stage_us(&behind_an_incomplete_request[2], "memory");
+    assert!((0.95 * DELAY_US..DELAY_US + 70_000.0).contains(&waited_us), "{waited_us}");
 
     let fetch = move |offset| async move {
         let mut client = Client::connect(address, "reader").await.unwrap();
