@@ -141,10 +141,10 @@ impl Witness {
         let link = self.links.get_mut(&target).expect("the target is watched");
         if let Some(waiting) = link.waiting {
             let common = reference.unwrap_or_default().max(lateness);
-            let patience = link.patience(common).max(self.silence) + tolerance;
+            let timeout = link.timeout(common).max(self.silence) + tolerance;
             link.confirmed = (link.confirmed + reference.map_or(Duration::ZERO, |_| TICK)).min(waiting);
-            link.is_overdue |= waiting >= patience;
-            link.is_silent |= link.confirmed >= patience;
+            link.is_overdue |= waiting >= timeout;
+            link.is_silent |= link.confirmed >= timeout;
         }
         let stands_out =
             |reference: Duration| link.delays.min() > limit.max(OUTLIER_FACTOR * reference + tolerance);
@@ -256,7 +256,7 @@ impl Link {
         self.answer.is_some_and(|(round_trip, _)| self.waiting.unwrap_or_default() <= 2 * round_trip)
     }
 
-    fn patience(&self, common: Duration) -> Duration {
+    fn timeout(&self, common: Duration) -> Duration {
         match self.answer.filter(|_| !self.is_logging_in) {
             Some((round_trip, _)) => (OUTLIER_FACTOR * common.max(round_trip)).min(SILENCE_MAX),
             None => SILENCE_MAX,
