@@ -107,10 +107,19 @@ pub(crate) enum Found {
     },
 }
 
+/// Why a log is read from its files.
+#[derive(Clone, Copy)]
+pub(crate) enum Occasion<'a> {
+    /// A killed process may have left changes that are not durable. The queue shares their fsyncs.
+    Open(Option<&'a Rc<BulkQueue>>),
+    /// This process has just truncated the files, and made all of them durable.
+    Reload,
+}
+
 /// Recovers the log in the partition's directory.
 pub(crate) async fn recover(
     disk: &dyn Disk,
-    bulk: Option<&Rc<BulkQueue>>,
+    occasion: Occasion<'_>,
     dir: &LogIdentity,
     config: &LogConfig,
     known: Option<&Entry>,
@@ -126,7 +135,7 @@ pub(crate) async fn recover(
     let known = listing.known.as_deref();
     let mut recovery = Recovery {
         disk,
-        bulk,
+        occasion,
         directory,
         config,
         known,
@@ -168,7 +177,7 @@ async fn check_identity(disk: &dyn Disk, dir: &LogIdentity, directory: &str) -> 
 
 struct Recovery<'a> {
     disk: &'a dyn Disk,
-    bulk: Option<&'a Rc<BulkQueue>>,
+    occasion: Occasion<'a>,
     directory: String,
     config: &'a LogConfig,
     known: Option<&'a Entry>,
@@ -248,7 +257,9 @@ impl Recovery<'_> {
         self.remove_stray_snapshots(&listing.snapshots, end_offset).await?;
         // Order: fsync directory entries that a killed process left unsynced, before anything depends on
         // them.
-        self.sync_directories().await?;
+        if !self.is_reload() || listing.snapshots.last() > Some(&end_offset) {
+            self.sync_directories().await?;
+        }
         Ok(Recovered {
             segments: self.segments,
             start_offset,
@@ -271,7 +282,15 @@ impl Recovery<'_> {
 
     /// A slot is held only for an fsync, because a scan can take long.
     async fn syncer(&self) -> Syncer<'_> {
-        Syncer::in_bulk(self.disk, self.bulk, Rank::Last).await
+        match self.occasion {
+            Occasion::Open(queue) => Syncer::in_bulk(self.disk, queue, Rank::Last).await,
+            // The truncation holds a slot already.
+            Occasion::Reload => Syncer::alone(self.disk),
+        }
+    }
+
+    fn is_reload(&self) -> bool {
+        matches!(self.occasion, Occasion::Reload)
     }
 
     /// The log start offset, given the first segment's base offset.

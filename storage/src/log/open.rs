@@ -20,7 +20,7 @@ use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
 use crate::format::{SegmentFile, TIERED, segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::Producers;
-use crate::recovery::{Found, Recovered, recover, truncation};
+use crate::recovery::{Found, Occasion, Recovered, recover, truncation};
 use crate::segment::tail::BatchBoundary;
 use crate::segment::{Mark, MaxTimestamp, OnDisk, Segment};
 use crate::wait::Notifier;
@@ -99,9 +99,16 @@ impl Log {
             let mut state = match &known {
                 Some(known) if known.is_clean => State::from_clean(known, snapshot, &config, now_ms),
                 known => {
-                    let recovered =
-                        recover(&*disk, bulk.as_ref(), &dir, &config, known.as_ref(), is_tiered, now_ms)
-                            .await?;
+                    let recovered = recover(
+                        &*disk,
+                        Occasion::Open(bulk.as_ref()),
+                        &dir,
+                        &config,
+                        known.as_ref(),
+                        is_tiered,
+                        now_ms,
+                    )
+                    .await?;
                     match recovered {
                         Found::Log(recovered) => {
                             needs_start = true;

@@ -22,7 +22,7 @@ use crate::disk::{LocalFuture, Mode};
 use crate::format::{Corruption, FileState, LEADER_EPOCHS, SegmentFile, parse_segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::{SnapshotEntry, encode_snapshot};
-use crate::recovery::{Found, Recovered, recover, truncation};
+use crate::recovery::{Found, Occasion, Recovered, recover, truncation};
 use crate::syncer::Syncer;
 
 /// The records of a log that are in an object store, as far as a replica must know them to continue.
@@ -255,14 +255,16 @@ impl Log {
         is_kept: impl Fn(i64, SegmentFile) -> bool,
         syncer: &Syncer<'_>,
     ) -> Result<(), Error> {
+        let mut has_removed = false;
         // Order: changes to a directory become durable in order, so a crash leaves no hole in the log.
         for (base_offset, file) in self.files().await? {
             if !is_kept(base_offset, file) {
                 let path = self.path(base_offset, file);
                 self.disk.remove(&path).await.map_err(|error| Error::io(&path, error))?;
+                has_removed = true;
             }
         }
-        syncer.sync_dir(&self.dir.directory()).await
+        if has_removed { syncer.sync_dir(&self.dir.directory()).await } else { Ok(()) }
     }
 
     async fn truncate_segment(&self, base_offset: i64, bytes: u32, syncer: &Syncer<'_>) -> Result<(), Error> {
@@ -280,9 +282,16 @@ impl Log {
             (state.start.offset(), state.active().open.as_ref().map_or(0, |open| open.age.created_ms()))
         };
         let known = Entry { log_start_offset, ..Entry::default() };
-        let recovered =
-            recover(&*self.disk, None, &self.dir, &self.config(), Some(&known), self.is_tiered(), created_ms)
-                .await?;
+        let recovered = recover(
+            &*self.disk,
+            Occasion::Reload,
+            &self.dir,
+            &self.config(),
+            Some(&known),
+            self.is_tiered(),
+            created_ms,
+        )
+        .await?;
         let Found::Log(recovered) = recovered else {
             return Err(Corruption::new(0, "no segment is left").at(&self.dir.directory()));
         };

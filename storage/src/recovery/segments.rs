@@ -138,15 +138,18 @@ impl Recovery<'_> {
         let needs_truncation = scanned.end.position < len;
         let header = scanned.last_read.part(0, HEADER_BYTES.min(scanned.end.position as usize));
         let scanned_timestamp = (header.len() == HEADER_BYTES).then(|| max_timestamp(header));
-        if listed.next.is_none() {
+        if listed.next.is_none() && self.is_reload() && !needs_truncation {
+            self.index_files(listed.base_offset).cut_to(&scanned.indexes).await?;
+        } else if listed.next.is_none() {
             let last_read = std::mem::take(&mut scanned.last_read);
             self.rewrite_unsynced(&*file, &path, last_read, scanned.end.position, listed).await?;
             // Order: before new batches take the place of any that the files still describe.
             self.index_files(listed.base_offset).cut_to(&scanned.indexes).await?;
-        }
-        if listed.next.is_none() && self.is_short_of_space() {
-            self.erase_after(&*file, &path, scanned.end.position, len).await?;
-        } else if listed.next.is_none() || needs_truncation {
+            match self.is_short_of_space() {
+                true => self.erase_after(&*file, &path, scanned.end.position, len).await?,
+                false => self.truncate_and_sync(&*file, &path, scanned.end.position).await?,
+            }
+        } else if needs_truncation {
             self.truncate_and_sync(&*file, &path, scanned.end.position).await?;
         } else {
             file.sync().await.map_err(|error| Error::io(&path, error))?;
