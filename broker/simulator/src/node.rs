@@ -140,6 +140,11 @@ impl Node {
         }
     }
 
+    /// Makes directory listings queue up, and take this long each. Zero ends it.
+    pub(crate) fn set_listing_time(&self, time: Duration) {
+        self.gates.iter().for_each(|gate| gate.set_listing(time));
+    }
+
     /// Makes writes stop for this long, again and again. Zero ends it.
     pub(crate) fn set_disk_stalls(&self, stall: Duration) {
         self.gates.iter().for_each(|gate| gate.set_stall(stall));

@@ -48,6 +48,9 @@ pub(crate) struct Gate {
     hang: Cell<Option<Hang>>,
     /// Writes stop for this long after every [`BETWEEN_STALLS`], on all such disks at the same time.
     stall: Cell<Duration>,
+    /// Directories are listed one after another, and each takes this long.
+    listing: Cell<Duration>,
+    listed_until_ns: Cell<u64>,
     waiting: RefCell<Vec<Waker>>,
 }
 
@@ -70,6 +73,16 @@ impl Gate {
 
     pub(crate) fn set_stall(&self, stall: Duration) {
         self.stall.set(stall);
+    }
+
+    pub(crate) fn set_listing(&self, listing: Duration) {
+        self.listing.set(listing);
+    }
+
+    /// Queues a listing, and returns the time until it ends.
+    fn queue_listing(&self, now_ns: u64) -> Duration {
+        self.listed_until_ns.update(|it| it.max(now_ns) + self.listing.get().as_nanos() as u64);
+        Duration::from_nanos(self.listed_until_ns.get() - now_ns)
     }
 
     fn rest_of_stall(&self, now_ns: u64) -> Duration {
@@ -163,7 +176,11 @@ impl Disk for SlowDisk {
     }
 
     fn list(&self, path: &str) -> LocalFuture<'_, io::Result<Vec<Entry>>> {
-        self.latency.apply(Access::Read, self.disk.list(path))
+        let listing = self.latency.apply(Access::Read, self.disk.list(path));
+        match self.latency.gate.queue_listing(self.latency.world.now_ns()) {
+            Duration::ZERO => listing,
+            delay => self.latency.delay(delay, listing),
+        }
     }
 
     fn create_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {

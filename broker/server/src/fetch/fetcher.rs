@@ -228,6 +228,7 @@ impl ActiveFetch<'_> {
 
     fn send_read(&mut self, core: usize) {
         let changes = self.fetcher.partitions.take_changes(core);
+        let is_in_session = self.fetcher.partitions.is_in_session();
         let links = &mut self.fetcher.partitions.links;
         let all = links.bytes_wanted();
         let link = &mut links[core];
@@ -245,6 +246,7 @@ impl ActiveFetch<'_> {
             expires_ns: if self.is_follower { self.limits.deadline_ns } else { u64::MAX },
             counts_bytes: self.counts_bytes,
             may_advance: self.may_advance,
+            omits_unopened: self.is_follower && is_in_session,
         };
         send_command(self.service, core, self.fetcher.id, Command::Read(command));
     }

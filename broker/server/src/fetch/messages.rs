@@ -95,6 +95,8 @@ pub(super) struct ReadCommand {
     /// A [`Threshold`] may follow.
     pub(super) counts_bytes: bool,
     pub(super) may_advance: bool,
+    /// Set in a follower's session, whose other partitions must not wait while thousands of logs are opened.
+    pub(super) omits_unopened: bool,
 }
 
 /// Changes to a watch's partitions, applied in field order.

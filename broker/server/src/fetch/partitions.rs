@@ -104,6 +104,8 @@ pub(crate) struct CachedPartitions {
     next_order: u64,
     /// The broker has cut the last full response short.
     is_rotating: bool,
+    /// All further responses are incremental.
+    is_in_session: bool,
     /// The highest number of partitions that were readable at one time.
     readable_peak: usize,
     pub(super) links: Links,
@@ -521,9 +523,14 @@ impl CachedPartitions {
     /// Marks the response to a full request as the start of a session. Kafka: this does not change the
     /// serving order.
     pub(crate) fn start_session(&mut self) {
+        self.is_in_session = true;
         for &slot in &self.response {
             self.entries[slot as usize].mark_sent();
         }
+    }
+
+    pub(super) fn is_in_session(&self) -> bool {
+        self.is_in_session
     }
 
     /// Selects the partitions of an incremental response. Those that get records move to the back of the

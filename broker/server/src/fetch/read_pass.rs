@@ -46,6 +46,10 @@ impl<'a> ReadPass<'a> {
         self.results.push((slot, FetchedData::from_error(error)));
     }
 
+    pub(super) fn omit(&mut self, slot: Slot) {
+        self.results.push((slot, FetchedData::omitted()));
+    }
+
     pub(super) fn redirect(&mut self, slot: Slot, core: usize) {
         self.results.push((slot, FetchedData::moved(core)));
     }

@@ -346,7 +346,11 @@ impl Watch {
             may_defer: load.is_none(),
             ..request
         };
+        let is_new = watched.subscription.is_none();
         match watched.subscribe(&self.service, &self.ready, key) {
+            Ok(subscription) if self.command.omits_unopened && awaits_log(subscription, is_new) => {
+                pass.omit(slot)
+            }
             Ok(subscription) => pass.read(slot, subscription, &request, bytes_max, load),
             Err(error) => match self.service.context.owner(id) {
                 owner if owner != self.service.context.core && error == ErrorCode::NOT_LEADER_OR_FOLLOWER => {
@@ -356,6 +360,19 @@ impl Watch {
             },
         }
     }
+}
+
+/// Whether a notification will say when the log is open. Only the first visit starts to open it, so that the next
+/// reports a failure.
+fn awaits_log(subscription: &Subscription, is_first_visit: bool) -> bool {
+    if is_first_visit {
+        subscription.partition().when_open(|_| {});
+    }
+    let is_opening = subscription.partition().is_opening();
+    if is_opening {
+        subscription.arm();
+    }
+    is_opening
 }
 
 /// Also returns the CPU time that `work` used, or 0 unless `is_timed`.

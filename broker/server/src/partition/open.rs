@@ -62,6 +62,11 @@ impl Partition {
         then(&ready);
     }
 
+    /// Whether the log is being opened or moved. The subscribers are notified when that ends.
+    pub(crate) fn is_opening(&self) -> bool {
+        matches!(&*self.state.borrow(), State::Opening(_))
+    }
+
     /// Returns the log, opening it if necessary.
     pub(crate) fn opened(self: &Rc<Self>) -> LocalFuture<'static, Result<Rc<Log>, Error>> {
         if let Some(log) = self.log() {

@@ -131,6 +131,15 @@ impl FetchedData {
         }
     }
 
+    /// The result for a log that is not open yet, which an incremental response omits.
+    pub(crate) fn omitted() -> Self {
+        Self::from_error(ErrorCode::NONE)
+    }
+
+    pub(crate) fn is_omitted(&self) -> bool {
+        self.log_start_offset < 0 && self.error.is_none()
+    }
+
     pub(crate) fn moved(core: usize) -> Self {
         Self { moved_to: Some(core), ..Self::from_error(ErrorCode::NOT_LEADER_OR_FOLLOWER) }
     }

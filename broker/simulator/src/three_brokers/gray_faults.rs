@@ -18,6 +18,8 @@ pub(super) enum GrayFault {
     BusyCpu(Vec<i32>, u64),
     /// Each fsync takes this much longer.
     SlowSync(Vec<i32>, u64),
+    /// Directories are listed one at a time, and each takes this long. That delays the opening of logs.
+    SlowListing(Vec<i32>, u64),
     /// Writes stop for this long, again and again.
     StallingDisk(Vec<i32>, u64),
     HungDisk(Vec<i32>, Hang),
@@ -77,6 +79,7 @@ impl Run {
             GrayFault::Freeze(ids) => self.named(ids).for_each(|it| it.set_frozen(is_on)),
             GrayFault::BusyCpu(ids, ms) => self.named(ids).for_each(|it| it.set_preemption(time(ms))),
             GrayFault::SlowSync(ids, ms) => self.named(ids).for_each(|it| it.sync_delay.set(time(ms))),
+            GrayFault::SlowListing(ids, ms) => self.named(ids).for_each(|it| it.set_listing_time(time(ms))),
             GrayFault::StallingDisk(ids, ms) => self.named(ids).for_each(|it| it.set_disk_stalls(time(ms))),
             GrayFault::HungDisk(ids, hang) if is_on => self.named(ids).for_each(|it| it.hang_disk(0, *hang)),
             GrayFault::HungDisk(ids, _) => self.named(ids).for_each(|it| it.release_disks()),

@@ -107,7 +107,9 @@ impl CachedPartition {
     pub(super) fn mark_sent(&mut self) -> bool {
         let (current, error) =
             ([self.result.high_watermark, self.result.log_start_offset], self.result.error);
-        let must_include = self.result.bytes > 0 || self.result.is_urgent() || self.last_sent != current;
+        let must_include = self.result.bytes > 0
+            || self.result.is_urgent()
+            || (self.last_sent != current && !self.result.is_omitted());
         // An error is repeated until it clears, and then the recovery is reported too.
         self.last_sent = if error.is_err() { NOTHING_SENT } else { current };
         if error == ErrorCode::UNKNOWN_TOPIC_ID && self.was_known {

@@ -72,7 +72,7 @@ impl WatchedPartition {
         {
             return false;
         }
-        let Some(follower_fetch) = request.follower else { return true };
+        let Some(follower_fetch) = request.follower.filter(|_| !fetched.is_omitted()) else { return true };
         // Each fetch of a follower outside the ISR is an attempt to join it.
         let is_in_isr = subscription.partition().is_settled_in_isr(follower_fetch.replica_id);
         // A pipelining follower may have been sent more than it has stored.

@@ -1,5 +1,6 @@
 //! How long writes wait while the leaders of many partitions change, and what a planned change keeps.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -7,9 +8,11 @@ use storage::format::TRUNCATED;
 
 use super::{Trial, create};
 use crate::leader_client::{ACKS_ALL, LeaderClient};
-use crate::node::Crash;
+use crate::node::{Crash, Node};
 use crate::slow_disk::Hang;
-use crate::three_brokers::gray_faults::GrayFault::{Bandwidth, Cut, Delay, Down, Freeze, HungDisk, SlowSync};
+use crate::three_brokers::gray_faults::GrayFault::{
+    Bandwidth, Cut, Delay, Down, Freeze, HungDisk, SlowListing, SlowSync,
+};
 use crate::three_brokers::gray_faults::{BROKER_PORT, links};
 use crate::wide_writer::WideWriter;
 
@@ -23,7 +26,7 @@ impl Trial {
     pub(in super::super) fn restarts_each_node(&mut self, partitions: usize, step: usize, limit_ms: u64) {
         let writer = self.write_widely(partitions, step, ACKS_ALL);
         for id in [self.victim, self.peer, self.third] {
-            self.during(&writer, "stop ms", limit_ms, |it| it.stop(id));
+            self.during(&writer, "stop ms", limit_ms, |it| it.stop_cheaply(id, partitions));
             self.start_again(id);
             self.during(&writer, "election ms", limit_ms, Self::elect_preferred);
         }
@@ -70,6 +73,7 @@ impl Trial {
 
     /// The first topic is written while another is created and gets its first records.
     pub(in super::super) fn ignores_first_writes(&mut self) {
+        self.suffers(&SlowListing(vec![self.victim], 1));
         self.client.set_interval(super::SHORT_INTERVAL);
         let began_ns = self.run.world.now_ns();
         self.write_widely(3000, 1, ACKS_ALL);
@@ -167,6 +171,32 @@ impl Trial {
 
     fn stop(&mut self, id: i32) {
         assert!(self.run.nodes[id as usize - 1].stop(TIMEOUT), "node {id} does not stop");
+    }
+
+    /// A replica outside the ISR is visited by each of its fetches, so the stopping node must not follow.
+    fn stop_cheaply(&mut self, id: i32, partitions: usize) {
+        let before = self.count_visits_beside(id);
+        self.stop(id);
+        self.expect(
+            "visits per partition",
+            (self.count_visits_beside(id) - before) / partitions as u64,
+            ..=1000,
+        );
+    }
+
+    fn count_visits_beside(&self, id: i32) -> u64 {
+        let count = |node: &Node| {
+            let visits = Rc::new(Cell::new(None));
+            let result = visits.clone();
+            node.spawn(async move { result.set(Some(server::simulated::fetch_counts().await.0)) });
+            assert!(
+                self.run.world.run_until(TIMEOUT, || visits.get().is_some()),
+                "node {} is stuck",
+                node.id
+            );
+            visits.get().unwrap()
+        };
+        self.run.nodes.iter().filter(|it| it.id != id).map(count).sum()
     }
 
     fn start_again(&mut self, id: i32) {
