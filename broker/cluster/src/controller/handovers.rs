@@ -13,7 +13,7 @@ use super::elect_leaders::{ELECTIONS_PER_STEP, is_needed};
 use super::proposal::{Election, Proposal};
 use super::{BrokerEpoch, Controller};
 use crate::machine::Decision;
-use crate::metadata::{Image, MetadataRecord, Topic};
+use crate::metadata::{Image, MetadataRecord, NO_LEADER, Partition, Topic};
 
 impl Controller {
     /// The leaderships that these records take from healthy brokers, by broker.
@@ -41,8 +41,8 @@ impl Controller {
         (has_successor && is_planned && !leader.is_fenced).then_some((leader.id, handover))
     }
 
-    /// The next step of a controlled shutdown: it bars the broker from elections, or gives some of its
-    /// leaderships to other replicas. The reply is true if another step may follow.
+    /// The next step of a controlled shutdown: it bars the broker from elections, gives some of its leaderships
+    /// to other replicas, or takes it out of some ISRs. The reply is true if another step may follow.
     #[doc(hidden)]
     pub fn hand_over_some(&self, broker: &BrokerEpoch) -> Decision<MetadataRecord, bool> {
         let id = broker.broker_id;
@@ -54,8 +54,10 @@ impl Controller {
         }
         let has_successor =
             |it: &MetadataRecord| matches!(it, MetadataRecord::PartitionChange(it) if it.leader >= 0);
-        let changes = self.change_partitions(|it| (it.leader == id).then(|| Proposal::without(it, id)));
-        let records: Vec<_> = changes.filter(has_successor).take(ELECTIONS_PER_STEP).collect();
+        let follows = |it: &Partition| it.leader != id && it.leader != NO_LEADER && it.isr.contains(&id);
+        let led = self.change_partitions(|it| (it.leader == id).then(|| Proposal::without(it, id)));
+        let followed = self.change_partitions(|it| follows(it).then(|| Proposal::without(it, id)));
+        let records: Vec<_> = led.filter(has_successor).chain(followed).take(ELECTIONS_PER_STEP).collect();
         Decision { reply: records.len() == ELECTIONS_PER_STEP, records }
     }
 }

@@ -90,6 +90,7 @@ impl LocalController {
                 unreachable!("a reply has the name of its command")
             };
             election.record(response);
+            self.voter.await_brokers().await;
             budget::yield_if_spent().await;
         }
         Ok(election.finish())

@@ -186,13 +186,15 @@ impl BrokerMonitor {
         Ok(())
     }
 
-    /// Moves a broker's leaderships in steps, for as long as its heartbeat can wait.
+    /// Moves a broker's leaderships, and takes it out of the ISRs, in steps, for as long as its heartbeat can wait.
     async fn hand_over(&self, broker: &BrokerEpoch) -> Result<(), ControllerError> {
         let session_timeout = Duration::from_millis(self.context.config.quorum.session_timeout_ms);
         let deadline_ns = host().now_ns() + (session_timeout.min(REQUEST_TIMEOUT) / 2).as_nanos() as u64;
         while host().now_ns() < deadline_ns
             && self.voter.decide_with(|it, _| it.hand_over_some(broker)).await?
-        {}
+        {
+            self.voter.await_brokers().await;
+        }
         Ok(())
     }
 

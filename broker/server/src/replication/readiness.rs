@@ -75,6 +75,10 @@ impl Readiness {
         self.phase.replace(Phase::ShuttingDown);
     }
 
+    pub(super) fn is_shutting_down(&self) -> bool {
+        matches!(*self.phase.borrow(), Phase::ShuttingDown)
+    }
+
     /// Also called periodically, so that the result does not depend on when the first probe arrives.
     pub(crate) fn check(&self) -> Result<(), NotReady> {
         let mut phase = self.phase.borrow_mut();

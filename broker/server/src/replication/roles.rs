@@ -127,7 +127,10 @@ impl Replication {
             }
         };
         self.finish_repair(id, &partition, &partition_state);
-        let leader = (!is_leader && partition_state.leader != NO_LEADER).then_some(partition_state.leader);
+        // Kafka: a broker that is shutting down stops following, because it cannot rejoin the ISR.
+        let has_left = self.readiness.is_shutting_down() && !partition_state.isr.contains(&node_id);
+        let leader = (!is_leader && !has_left && partition_state.leader != NO_LEADER)
+            .then_some(partition_state.leader);
         self.set_fetch_leader(id, &partition, leader);
         self.coordinators.update_coordinator(id, is_leader);
     }

@@ -80,3 +80,15 @@ fn a_shutdown_hands_over_in_steps_what_has_a_successor_and_a_fencing_waits_for_n
     }
     assert_eq!(controller.image().topics.led_by(2), 150);
 }
+
+#[test]
+fn a_shutdown_leaves_the_isrs_in_steps() {
+    let mut controller = cluster(&[1500]);
+    for expected in [(1, true), (1000, true), (350, false)] {
+        let Decision { records, reply } =
+            controller.hand_over_some(&BrokerEpoch { broker_id: 1, ..BROKER_2 });
+        assert_eq!((records.len(), reply), expected);
+        apply(&mut controller, records);
+    }
+    assert_eq!(controller.remove_from_isrs(1).count(), 0);
+}

@@ -82,6 +82,21 @@ impl Voter {
         Ok(reply)
     }
 
+    /// Call between the steps of a large change, or they would queue up at the brokers. Waits for a bounded time
+    /// until the active ones have applied all records. The future must not be canceled.
+    pub(crate) async fn await_brokers(&self) {
+        let _guard = self.decisions.lock().await;
+        let active = self
+            .state()
+            .image()
+            .brokers
+            .values()
+            .filter(|it| it.is_active())
+            .map(|it| (it.id, Vec::new()))
+            .collect();
+        self.handovers.prepare(active, self.applied_end_offset()).await;
+    }
+
     /// A sole voter only waits for its own disk, and a command that times out would be committed anyway.
     pub(super) fn deadline_ns(&self) -> Option<u64> {
         let is_alone = self.driver.quorum().is_sole_voter();

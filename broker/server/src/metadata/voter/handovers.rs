@@ -63,7 +63,7 @@ impl Handovers {
         let are_ready = || awaited.iter().all(|(_, it)| !it.is_catching_up.get());
         with_timeout(RESPONSE_MAX, self.polls.until_true(are_ready)).await;
         for (broker, leader) in awaited.iter().filter(|(_, it)| it.is_catching_up.get()) {
-            tracing::info!(broker, "moving the leaderships of a broker that has not prepared for it in time");
+            tracing::info!(broker, "changing leaders although a broker has not prepared for it in time");
             if leader.is_late.replace(true) {
                 self.leaders.borrow_mut().remove(broker);
             }
