@@ -6,7 +6,7 @@
   election      the preferred leaders are elected after each node's restart
   rolling       each node is restarted, and the preferred leaders are elected
   freeze        each node is frozen in turn
-  first-writes  another topic is written while this one is created and gets its first records
+  first-writes  another topic is written while this one is created, and then gets a record in each partition
   coordinators  transactions and offset commits, while each node is frozen in turn
 
 KIND is `ours` (MILLSTREAM_BIN), `released` (RELEASED_BIN) or `kafka`. RATE is the number of records per second, which
@@ -26,6 +26,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent / "python"))
 
+from confluent_kafka import Producer
 from nodes import Cluster, Loopback
 from scenario import eventually
 
@@ -154,11 +155,20 @@ def freeze(cluster: Cluster, partitions: int) -> Iterator[str]:
 
 
 def first_writes(cluster: Cluster, partitions: int) -> Iterator[str]:
+    def create() -> None:
+        tool(cluster, "topic", "create", "new", "--partitions", partitions)
+
     def fill() -> None:
-        with writing(cluster, "new", partitions):
-            pass
+        # A second JVM would take most of two CPUs while it warms up.
+        producer = Producer({"bootstrap.servers": cluster.address, "enable.metrics.push": False})
+        errors = []
+        for partition in range(partitions):
+            producer.produce("new", bytes(100), partition=partition, on_delivery=lambda error, _: errors.append(error))
+        producer.flush(TIMEOUT_S)
+        assert errors == [None] * partitions, "every partition has its record"
 
     with writing(cluster, "other", 3, 150) as clients:
+        yield f"creation: {clients.during(create)}"
         yield f"first writes: {clients.during(fill)}"
 
 

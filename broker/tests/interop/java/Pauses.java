@@ -110,6 +110,7 @@ public class Pauses {
     /** Each transaction writes to all partitions. */
     private void transact(String topic) throws InterruptedException {
         settings.put("transactional.id", topic);
+        settings.put("request.timeout.ms", "400");
         var producer = producer();
         producer.initTransactions();
         int partitions = producer.partitionsFor(topic).size();
