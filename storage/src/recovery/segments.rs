@@ -151,7 +151,7 @@ impl Recovery<'_> {
             }
         } else if needs_truncation {
             self.truncate_and_sync(&*file, &path, scanned.end.position).await?;
-        } else {
+        } else if !self.is_reload() {
             file.sync().await.map_err(|error| Error::io(&path, error))?;
         }
         if listed.next.is_some() && !needs_truncation && is_indexed {

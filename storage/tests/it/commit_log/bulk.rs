@@ -275,20 +275,24 @@ fn a_crash_during_a_roll_loses_nothing() {
     });
 }
 
-/// Crashes after each step of the work that `start` spawns.
 #[test]
 fn a_truncation_repeats_none_of_its_fsyncs() {
     let core = Core::new(1, 1);
+    core.produce();
+    core.logs[0].set_config(LogConfig { segment_bytes: 200, ..LogConfig::default() });
+    core.produce();
+    core.logs[0].set_config(LogConfig::default());
     (0..2).for_each(|_| core.produce());
     core.write_tails();
     core.disk.reset_counters();
-    core.executor.block_on(core.logs[0].truncate(1)).unwrap();
+    core.executor.block_on(core.logs[0].truncate(3)).unwrap();
     let counters = core.disk.counters();
     assert_eq!(counters.of(Operation::Write), 2, "the truncation's record and the epochs");
     assert_eq!(counters.of(Operation::Sync), 4, "those, and the segment before and after");
     assert_eq!(counters.of(Operation::SyncDir), 3, "for the record, the lease and the epochs");
 }
 
+/// Crashes after each step of the work that `start` spawns.
 fn crash_at_every_step(start: impl Fn(&Core)) {
     for first_seed in [0, 1000, 2000] {
         for steps in 0.. {
