@@ -83,14 +83,17 @@ impl LocalController {
         &self,
         mut election: SteppedElection,
     ) -> Result<ElectLeadersResponse, ControllerError> {
+        let mut is_first = true;
         while let Some(request) = election.next_step() {
+            if !std::mem::take(&mut is_first) {
+                self.voter.await_brokers().await;
+            }
             let Reply::ElectLeaders(response) =
                 self.decide_at_once(Command::ElectLeaders(request), None).await?
             else {
                 unreachable!("a reply has the name of its command")
             };
             election.record(response);
-            self.voter.await_brokers().await;
             budget::yield_if_spent().await;
         }
         Ok(election.finish())

@@ -20,6 +20,7 @@ use reactor::log_limit::{CauseLimit, FailureStreak};
 use reactor::timeout::{now_ms, with_deadline};
 use storage::disk::Class;
 
+use super::handovers::RESPONSE_MAX;
 use super::lifecycle::REQUEST_TIMEOUT;
 use super::{ControllerError, Voter};
 use crate::context::CoreContext;
@@ -187,13 +188,28 @@ impl BrokerMonitor {
     }
 
     /// Moves a broker's leaderships, and takes it out of the ISRs, in steps, for as long as its heartbeat can wait.
+    /// Waits for other brokers have a budget of their own, so that a slow one costs no handover.
     async fn hand_over(&self, broker: &BrokerEpoch) -> Result<(), ControllerError> {
         let session_timeout = Duration::from_millis(self.context.config.quorum.session_timeout_ms);
-        let deadline_ns = host().now_ns() + (session_timeout.min(REQUEST_TIMEOUT) / 2).as_nanos() as u64;
-        while host().now_ns() < deadline_ns
-            && self.voter.decide_with(|it, _| it.hand_over_some(broker)).await?
-        {
-            self.voter.await_brokers().await;
+        let budget = session_timeout.min(REQUEST_TIMEOUT) / 2;
+        let started_ns = host().now_ns();
+        let elapsed = || Duration::from_nanos(host().now_ns() - started_ns);
+        let mut paced = Duration::ZERO;
+        // The first step only bars the broker from elections.
+        let mut is_first = true;
+        while self.voter.decide_with(|it, _| it.hand_over_some(broker)).await? {
+            let stepped = elapsed() - paced;
+            if stepped >= budget {
+                tracing::warn!(
+                    broker = broker.broker_id,
+                    "no time is left for handovers; moving any remaining leaderships at once"
+                );
+                break;
+            }
+            if !std::mem::take(&mut is_first) && paced + RESPONSE_MAX <= budget / 2 {
+                self.voter.await_brokers().await;
+                paced = elapsed() - stepped;
+            }
         }
         Ok(())
     }

@@ -104,6 +104,8 @@ impl Replication {
         if is_leader && !was_leader {
             self.partitions.record_takeover(id);
         }
+        let has_new_leader =
+            existing.as_ref().is_none_or(|it| it.leader_epoch.get() != partition_state.leader_epoch);
         let partition = match existing {
             Some(partition) => {
                 if partition.leader_epoch.get() != partition_state.leader_epoch {
@@ -127,8 +129,9 @@ impl Replication {
             }
         };
         self.finish_repair(id, &partition, &partition_state);
-        // Kafka: a broker that is shutting down stops following, because it cannot rejoin the ISR.
-        let has_left = self.readiness.is_shutting_down() && !partition_state.isr.contains(&node_id);
+        // A broker that is shutting down cannot rejoin an ISR. Only a leader that it has followed may still wait for it.
+        let has_left =
+            has_new_leader && self.readiness.is_shutting_down() && !partition_state.isr.contains(&node_id);
         let leader = (!is_leader && !has_left && partition_state.leader != NO_LEADER)
             .then_some(partition_state.leader);
         self.set_fetch_leader(id, &partition, leader);

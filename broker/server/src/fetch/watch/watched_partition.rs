@@ -79,6 +79,6 @@ impl WatchedPartition {
         if is_in_isr && follower_fetch.offset == request.offset {
             subscription.set_caught_up(follower_fetch);
         }
-        is_in_isr
+        is_in_isr || subscription.partition().has_left_isr(&follower_fetch)
     }
 }

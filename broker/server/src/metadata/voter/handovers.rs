@@ -18,7 +18,8 @@ use crate::promise::Notifier;
 /// How long a leader waits for its ISR.
 pub(crate) const CATCH_UP_MAX: Duration = Duration::from_millis(300);
 /// How long the controller waits for a leader. All other decisions wait too.
-const RESPONSE_MAX: Duration = CATCH_UP_MAX.saturating_add(Duration::from_millis(200));
+pub(in crate::metadata) const RESPONSE_MAX: Duration =
+    CATCH_UP_MAX.saturating_add(Duration::from_millis(200));
 /// How long a leader holds appends if the controller does not commit its decision.
 pub(crate) const HOLD_MAX: Duration = RESPONSE_MAX.saturating_mul(2);
 /// How long a poll waits.

@@ -102,6 +102,15 @@ impl Partition {
             if it.proposed().is_none() && it.isr().contains(&replica_id))
     }
 
+    /// Whether a follower is outside the ISR for good, because its broker is shutting down.
+    pub(crate) fn has_left_isr(&self, fetched: &FollowerFetch) -> bool {
+        let Some(replica) = &*self.replica.borrow() else { return false };
+        let image = replica.image.borrow();
+        let broker = image.brokers.get(&fetched.replica_id);
+        broker.is_some_and(|it| it.epoch == fetched.broker_epoch && it.is_in_controlled_shutdown)
+            && !replica.isr.borrow().contains(&fetched.replica_id)
+    }
+
     /// Whether a broker has reported that the disk with its replica is full.
     pub(super) fn is_suspended_on(&self, replica: &ReplicationState, broker_id: i32) -> bool {
         let image = replica.image.borrow();

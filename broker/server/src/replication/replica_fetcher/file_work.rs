@@ -15,8 +15,8 @@ use super::{FollowerState, ReplicaFetcher, WRITE_WAIT_MAX};
 use crate::partition::follower::{FetchPosition, Mismatch};
 use crate::replication::Replication;
 
-/// Enough for the logs to share the fsyncs of the bulk queue.
-const CONCURRENT_TASKS: usize = 64;
+/// Enough to fill the slots of the bulk queue, whose logs share their fsyncs.
+const CONCURRENT_TASKS: usize = 128;
 /// Beyond this, records that wait for their log's files keep their place in the fetcher's window.
 const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
 

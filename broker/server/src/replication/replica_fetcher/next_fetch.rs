@@ -96,7 +96,10 @@ impl Replication {
         follower.reported.set(position);
         let is_failing = follower.health.borrow().is_failing();
         link.retried.extend(position.filter(|_| is_failing).map(|position| (follower.clone(), position)));
-        is_all_stored && !is_failing && partition.is_settled_follower()
+        is_all_stored
+            && !is_failing
+            && (partition.is_settled_follower()
+                || self.readiness.is_shutting_down() && !partition.is_in_isr())
     }
 
     pub(super) fn next_request(&self, fetcher: &ReplicaFetcher, link: &mut Link) -> ReplicaFetchRequest {

@@ -77,12 +77,14 @@ const ALL: &[Shape] = &[Three, Active, Dedicated, Five];
 const HANDOVERS: &[Case] = &[
     case("handover", &[Three, Active, Dedicated], Trial::hands_over_acks_1),
     case("restarts", &[Three], |it| it.restarts_each_node(1000, 1, 500)),
+    case("late-leader", &[Dedicated], Trial::follows_until_it_stops),
     case("failed-handover", &[Dedicated], Trial::truncates_in_bulk),
 ];
 
 /// One request creates at most 9,999 partitions. The cluster has a few more.
 const MANY_PARTITIONS: &[Case] = &[
     case("restarts-wide", &[Three], |it| it.restarts_each_node(9_999, 50, 1000)),
+    case("slow-bystander", &[Dedicated], Trial::hands_over_beside_a_slow_broker),
     case("freeze-wide", &[Active], |it| it.survives_a_freeze(9_999, 50, 2000)),
     case("first-writes", &[Three], Trial::ignores_first_writes),
     case("hung-disk-in-bulk", &[Three], Trial::leaves_a_hung_disk_during_creation),

@@ -13,7 +13,7 @@ use crate::slow_disk::Hang;
 use crate::three_brokers::gray_faults::GrayFault::{
     Bandwidth, Cut, Delay, Down, Freeze, HungDisk, SlowListing, SlowSync,
 };
-use crate::three_brokers::gray_faults::{BROKER_PORT, links};
+use crate::three_brokers::gray_faults::{BROKER_PORT, CONTROLLER_PORT, links};
 use crate::wide_writer::WideWriter;
 
 const WIDE: &str = "wide";
@@ -45,6 +45,27 @@ impl Trial {
             it.run.reassign(|_, topic, _| (&*topic.name == WIDE).then(|| others.clone()));
         });
         self.expect_nothing_truncated(&writer);
+    }
+
+    /// A broker without replicas of the topic is slow to learn of each step, of which a stop takes seven.
+    pub(in super::super) fn hands_over_beside_a_slow_broker(&mut self) {
+        const PARTITIONS: i32 = 6500;
+        self.suffers(&Delay(links(&self.all, &self.all, BROKER_PORT), 20));
+        create(&self.run, WIDE, &vec![[self.victim, self.peer]; PARTITIONS as usize], &[]);
+        let writer = WideWriter::start(&self.run.clients, WIDE, PARTITIONS - 3..PARTITIONS, 1);
+        self.suffers(&Delay(links(&[self.third], &self.all, CONTROLLER_PORT), 450));
+        self.during(&writer, "stop ms", 500, |it| it.stop(it.victim));
+        self.start_again(self.victim);
+        self.expect_nothing_truncated(&writer);
+    }
+
+    /// The leader learns late that its follower has left the ISR, and waits for it until then.
+    pub(in super::super) fn follows_until_it_stops(&mut self) {
+        create(&self.run, WIDE, &[[self.peer, self.victim, self.third]], &[]);
+        let writer = WideWriter::start(&self.run.clients, WIDE, 0..1, ACKS_ALL);
+        self.suffers(&Delay(links(&[self.peer], &self.all, CONTROLLER_PORT), 300));
+        self.during(&writer, "stop ms", 100, |it| it.stop(it.victim));
+        self.start_again(self.victim);
     }
 
     /// No follower gets the leader's last records, so the election goes ahead and a thousand logs are truncated.
