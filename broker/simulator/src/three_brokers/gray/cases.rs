@@ -217,7 +217,9 @@ mod tests {
             let command = format!("cargo simulate case {name} 0");
             println!("{command}");
             let outcome = run(&name, 0, false);
-            outcome.has_failed.then(|| format!("{command}: {}", outcome.figures.join(", ")))
+            let figures = outcome.figures.join(", ");
+            println!("{figures}");
+            outcome.has_failed.then(|| format!("{command}: {figures}"))
         };
         let failures: Vec<_> = variants(cases).filter_map(|(name, ..)| failure(name)).collect();
         assert!(failures.is_empty(), "{failures:#?}");

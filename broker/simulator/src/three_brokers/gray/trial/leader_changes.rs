@@ -53,8 +53,10 @@ impl Trial {
         self.suffers(&Delay(links(&self.all, &self.all, BROKER_PORT), 20));
         create(&self.run, WIDE, &vec![[self.victim, self.peer]; PARTITIONS as usize], &[]);
         let writer = WideWriter::start(&self.run.clients, WIDE, PARTITIONS - 3..PARTITIONS, 1);
-        self.suffers(&Delay(links(&[self.third], &self.all, CONTROLLER_PORT), 450));
+        let delay = Delay(links(&[self.third], &self.all, CONTROLLER_PORT), 450);
+        self.run.inject(&delay);
         self.during(&writer, "stop ms", 500, |it| it.stop(it.victim));
+        self.run.repair(&delay);
         self.start_again(self.victim);
         self.expect_nothing_truncated(&writer);
     }
@@ -63,8 +65,10 @@ impl Trial {
     pub(in super::super) fn follows_until_it_stops(&mut self) {
         create(&self.run, WIDE, &[[self.peer, self.victim, self.third]], &[]);
         let writer = WideWriter::start(&self.run.clients, WIDE, 0..1, ACKS_ALL);
-        self.suffers(&Delay(links(&[self.peer], &self.all, CONTROLLER_PORT), 300));
+        let delay = Delay(links(&[self.peer], &self.all, CONTROLLER_PORT), 300);
+        self.run.inject(&delay);
         self.during(&writer, "stop ms", 100, |it| it.stop(it.victim));
+        self.run.repair(&delay);
         self.start_again(self.victim);
     }
 
@@ -194,7 +198,7 @@ impl Trial {
         assert!(self.run.nodes[id as usize - 1].stop(TIMEOUT), "node {id} does not stop");
     }
 
-    /// A replica outside the ISR is visited by each of its fetches, so the stopping node must not follow.
+    /// Each fetch visits the replicas that may join an ISR. Those of the stopping node must not count as such.
     fn stop_cheaply(&mut self, id: i32, partitions: usize) {
         let before = self.count_visits_beside(id);
         self.stop(id);
