@@ -206,7 +206,7 @@ impl BrokerMonitor {
                 );
                 break;
             }
-            if !std::mem::take(&mut is_first) && paced + RESPONSE_MAX <= budget / 2 {
+            if !std::mem::take(&mut is_first) && paced + RESPONSE_MAX < budget / 2 {
                 self.voter.await_brokers().await;
                 paced = elapsed() - stepped;
             }
