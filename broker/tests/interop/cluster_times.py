@@ -169,7 +169,9 @@ def steady(cluster, _, seconds):
     log = run(cluster.tool, "tool", "org.apache.kafka.tools.DumpLogSegments", "--cluster-metadata-decoder", "--files", segments)
     log = log.split(f"| offset: {quorum['high_watermark']} ")[0]
     fencings, unfencings = (log.count(f'"fenced":{change}') for change in (1, -1))
+    moves = len(re.findall(r'"PARTITION_CHANGE_RECORD".*"leader":', log))
     yield f"{rounds} runs at full load: {elections} quorum elections, {fencings} fencings, {unfencings} unfencings (three are the starts)"
+    yield f"{moves} changes of a partition's leader"
 
 
 def main():
