@@ -26,7 +26,12 @@ impl Trial {
     pub(in super::super) fn restarts_each_node(&mut self, partitions: usize, step: usize, limit_ms: u64) {
         let writer = self.write_widely(partitions, step, ACKS_ALL);
         for id in [self.victim, self.peer, self.third] {
-            self.during(&writer, "stop ms", limit_ms, |it| it.stop_cheaply(id, partitions));
+            let mut visits = 0;
+            self.during(&writer, "stop ms", limit_ms, |it| visits = it.stop_and_count_visits(id));
+            // Writes cause visits too, so only idle partitions give a figure that means something.
+            if step > 1 {
+                self.expect("visits per partition", visits / partitions as u64, ..=25);
+            }
             self.start_again(id);
             self.during(&writer, "election ms", limit_ms, Self::elect_preferred);
         }
@@ -199,14 +204,10 @@ impl Trial {
     }
 
     /// Each fetch visits the replicas that may join an ISR. Those of the stopping node must not count as such.
-    fn stop_cheaply(&mut self, id: i32, partitions: usize) {
+    fn stop_and_count_visits(&mut self, id: i32) -> u64 {
         let before = self.count_visits_beside(id);
         self.stop(id);
-        self.expect(
-            "visits per partition",
-            (self.count_visits_beside(id) - before) / partitions as u64,
-            ..=1000,
-        );
+        self.count_visits_beside(id) - before
     }
 
     fn count_visits_beside(&self, id: i32) -> u64 {
@@ -219,7 +220,7 @@ impl Trial {
                 "node {} is stuck",
                 node.id
             );
-            visits.get().unwrap()
+            visits.get().expect("the node has responded")
         };
         self.run.nodes.iter().filter(|it| it.id != id).map(count).sum()
     }
