@@ -127,7 +127,17 @@ impl Mover {
         self.pending.set(self.pending.get() - 1);
     }
 
+    /// Each attempt first waits for a handover to end, and checks the deadline.
     async fn coordinate(&self, requested: Move) -> Result<Moved, MoveError> {
+        loop {
+            match self.attempt(requested).await {
+                Err(MoveError::HandingOver) => {}
+                moved => return moved,
+            }
+        }
+    }
+
+    async fn attempt(&self, requested: Move) -> Result<Moved, MoveError> {
         let Move { id, core, reason, deadline_ns } = requested;
         self.check(requested)?;
         let previous_core = self.context.owner(id);

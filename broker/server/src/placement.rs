@@ -124,7 +124,7 @@ impl Placement {
 
     /// The core to send a partition's work to; `None` if it must wait for a move (`Mailbox::hold`).
     pub(crate) fn route(&self, id: PartitionId) -> Option<usize> {
-        (self.paused.get() != Some(id)).then(|| self.owner(id))
+        (!self.is_paused(id)).then(|| self.owner(id))
     }
 
     pub(crate) fn reason(&self, id: PartitionId) -> PlacementReason {
@@ -180,6 +180,11 @@ impl Placement {
     pub(crate) fn pause(&self, id: PartitionId) {
         self.version.set(self.version.get() + 1);
         assert_eq!(self.paused.replace(Some(id)), None, "one partition is moved at a time");
+    }
+
+    #[inline]
+    pub(crate) fn is_paused(&self, id: PartitionId) -> bool {
+        self.paused.get() == Some(id)
     }
 
     /// Ends the pause, and returns the core that owns the partition now.

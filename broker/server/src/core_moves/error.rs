@@ -16,6 +16,9 @@ pub(crate) enum MoveError {
     /// A later attempt may succeed.
     #[error("the partition cannot be moved now, because {0}; try again later")]
     Busy(&'static str),
+    /// The mover itself tries again after this.
+    #[error("the partition's leader is handing over")]
+    HandingOver,
     #[error("the partition's log cannot be handed over: {0}")]
     Storage(String),
     #[error("the broker is shutting down")]
@@ -30,7 +33,7 @@ impl MoveError {
             Self::NoSuchCore { .. } | Self::CoordinatorPartition => ErrorCode::INVALID_REQUEST,
             Self::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             Self::NoReplica => ErrorCode::REPLICA_NOT_AVAILABLE,
-            Self::Busy(_) => ErrorCode::REASSIGNMENT_IN_PROGRESS,
+            Self::Busy(_) | Self::HandingOver => ErrorCode::REASSIGNMENT_IN_PROGRESS,
             Self::Storage(_) => ErrorCode::KAFKA_STORAGE_ERROR,
             Self::ShuttingDown => ErrorCode::BROKER_NOT_AVAILABLE,
             Self::TimedOut => ErrorCode::REQUEST_TIMED_OUT,

@@ -115,6 +115,10 @@ impl Mover {
             if let Some(why) = partition.core_move_obstacle() {
                 return Err(MoveError::Busy(why));
             }
+            // A handover ends with a metadata record, which is not applied during the pause.
+            if partition.is_handing_over() && self.context.placement.is_paused(partition.id()) {
+                return Err(MoveError::HandingOver);
+            }
             if partition.is_drained() || host().now_ns() >= until_ns {
                 return Ok(partition.is_drained());
             }
