@@ -30,7 +30,7 @@ impl Trial {
             self.during(&writer, "stop ms", limit_ms, |it| visits = it.stop_and_count_visits(id));
             // Writes cause visits too, so only idle partitions give a figure that means something.
             if step > 1 {
-                self.expect("visits per partition", visits / partitions as u64, ..=25);
+                self.expect("visits per partition", visits / partitions as u64, ..=16);
             }
             self.start_again(id);
             self.during(&writer, "election ms", limit_ms, Self::elect_preferred);
