@@ -28,6 +28,7 @@ public class Pauses {
         settings.put("request.timeout.ms", "1000");
         settings.put("socket.connection.setup.timeout.ms", "1000");
         settings.put("retry.backoff.max.ms", "200");
+        settings.put("receive.buffer.bytes", "1048576");
     }
 
     public static void main(String[] arguments) throws Exception {
