@@ -127,7 +127,7 @@ impl Mover {
         self.pending.set(self.pending.get() - 1);
     }
 
-    /// Each attempt first waits for a handover to end, and checks the deadline.
+    /// Does not spin: each attempt checks the deadline, and first waits for a bounded time while a handover lasts.
     async fn coordinate(&self, requested: Move) -> Result<Moved, MoveError> {
         loop {
             match self.attempt(requested).await {
