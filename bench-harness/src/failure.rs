@@ -4,11 +4,13 @@ use std::fmt;
 use std::path::Path;
 
 /// Printed to standard error as `millstream-bench: {failure}`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Failure {
     /// Exit code 1: a run is invalid or incomplete, a check failed, a broker cannot be reached.
+    #[error("{0}")]
     Failed(String),
     /// Exit code 2: an invalid command line or input file.
+    #[error("{0}")]
     Usage(String),
 }
 
@@ -33,12 +35,3 @@ impl Failure {
         }
     }
 }
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Failed(text) | Self::Usage(text)) = self;
-        f.write_str(text)
-    }
-}
-
-impl std::error::Error for Failure {}

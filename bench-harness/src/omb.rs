@@ -67,11 +67,10 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let read = |path: &PathBuf| {
         fs::read_to_string(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
     };
-    let invalid = |problem: Problem| Failure::usage(problem.to_string());
     let path = args.file.display().to_string();
-    let mut converted = convert(&path, &read(&args.file)?).map_err(invalid)?;
+    let mut converted = convert(&path, &read(&args.file)?)?;
     if let Some(driver) = &args.driver {
-        driver::apply(&driver.display().to_string(), &read(driver)?, &mut converted).map_err(invalid)?;
+        driver::apply(&driver.display().to_string(), &read(driver)?, &mut converted)?;
     } else {
         converted.notes.push(
             "no --driver: acks, linger, batch size and topic settings use this program's defaults".into(),
@@ -79,9 +78,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     }
     let violations = converted.workload.check();
     if !violations.is_empty() {
-        let lines = violations
-            .iter()
-            .map(|invalid| format!("{path}: {}: {}", invalid.keys.join("."), invalid.message));
+        let lines = violations.iter().map(|violation| format!("{path}: {violation}"));
         return Err(Failure::usage(lines.collect::<Vec<_>>().join("\n")));
     }
     for note in &converted.notes {

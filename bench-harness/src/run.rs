@@ -161,7 +161,7 @@ fn start_monitor(args: &Args) -> Result<Monitor, Failure> {
 }
 
 fn load_with_overrides(args: &Args) -> Result<Workload, Failure> {
-    let mut workload = workload::load(&args.workload).map_err(|error| Failure::usage(error.to_string()))?;
+    let mut workload = workload::load(&args.workload)?;
     workload.duration_s = args.duration.unwrap_or(workload.duration_s);
     workload.warm_up_s = args.warm_up.unwrap_or(workload.warm_up_s);
     workload.seed = args.seed.unwrap_or(workload.seed);

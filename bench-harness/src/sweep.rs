@@ -133,9 +133,7 @@ impl Findings {
 fn check(workload: &Workload) -> Result<(), Failure> {
     check_producers(workload)?;
     match workload.check().first() {
-        Some(violation) => {
-            Err(Failure::usage(format!("{}: {}", violation.keys.join("."), violation.message)))
-        }
+        Some(violation) => Err(Failure::usage(violation.to_string())),
         None => Ok(()),
     }
 }

@@ -1,13 +1,14 @@
 //! Parses hand-written TOML files, and reports errors with file, line and column.
 
-use std::fmt;
-
 use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::DeTable;
 
+use crate::failure::Failure;
+
 /// An error in a file, with its location.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{path}:{line}:{column}: {message}")]
 pub(crate) struct Problem {
     pub(crate) path: String,
     pub(crate) line: usize,
@@ -28,20 +29,6 @@ pub(crate) fn parse<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Pr
 pub(crate) fn problem_of(path: &str, text: &str, keys: &[&str], message: String) -> Problem {
     let at = DeTable::parse(text).map_or(0, |table| offset_of(&table, keys));
     problem(path, text, at, message)
-}
-
-/// Returns the number of keys in the table that `keys` lead to.
-pub(crate) fn key_count(text: &str, keys: &[&str]) -> usize {
-    let Ok(root) = DeTable::parse(text) else { return 0 };
-    let mut table = root.get_ref();
-    for key in keys {
-        let found = table.iter().find(|(name, _)| name.get_ref() == key);
-        match found.and_then(|(_, value)| value.get_ref().as_table()) {
-            Some(inner) => table = inner,
-            None => return 0,
-        }
-    }
-    table.len()
 }
 
 /// Suggests the name closest to a misspelled one. Returns an empty string if none is close.
@@ -81,9 +68,9 @@ fn with_suggestion(message: &str) -> String {
     format!("{message}{suggestion}")
 }
 
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}:{}: {}", self.path, self.line, self.column, self.message)
+impl From<Problem> for Failure {
+    fn from(problem: Problem) -> Self {
+        Self::usage(problem.to_string())
     }
 }
 
@@ -102,7 +89,6 @@ mod tests {
         check(&["b", "c", "e"], "f:3:1: x");
         check(&["b", "none"], "f:2:2: x");
         check(&["none"], "f:1:1: x");
-        assert_eq!((key_count(text, &[]), key_count(text, &["b", "c"]), key_count(text, &["a"])), (2, 1, 0));
     }
 
     #[test]

@@ -109,8 +109,7 @@ impl Trial {
 impl Options {
     /// Loads the workload and applies the command-line overrides, with `--set` last.
     pub(crate) fn workload(&self, rate: Option<f64>) -> Result<Workload, Failure> {
-        let mut workload =
-            workload::load(&self.workload).map_err(|error| Failure::usage(error.to_string()))?;
+        let mut workload = workload::load(&self.workload)?;
         workload.duration_s = self.duration.unwrap_or(workload.duration_s);
         workload.warm_up_s = self.warm_up.unwrap_or(workload.warm_up_s);
         workload.produce.rate = rate.or(workload.produce.rate);

@@ -203,7 +203,7 @@ impl Plan {
 fn check(workload: &Workload, options: &Options) -> Result<(), String> {
     // Validate again, because the command line or a sweep may have changed the workload since it was parsed.
     if let Some(violation) = workload.check().into_iter().next() {
-        return Err(format!("{}: {}", violation.keys.join("."), violation.message));
+        return Err(violation.to_string());
     }
     if options.client == Client::Librdkafka {
         check_librdkafka(workload, options)?;

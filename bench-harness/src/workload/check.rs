@@ -6,7 +6,8 @@ use super::{Arrivals, Burst, KEYS_MAX, Keys, Workload};
 use crate::payload::HEAD_BYTES;
 
 /// An invalid value in a workload.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}: {message}", .keys.join("."))]
 pub(crate) struct Violation {
     /// The path of TOML keys to the value.
     pub(crate) keys: &'static [&'static str],

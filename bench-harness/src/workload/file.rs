@@ -1,12 +1,14 @@
 //! Loads workloads: built-in ones by name, and files by path.
 
 use std::fs;
-use std::io;
 use std::path::Path;
+
+use toml::de::DeTable;
 
 use super::Workload;
 use super::check::Violation;
-use crate::toml_file::{self, Problem};
+use crate::failure::Failure;
+use crate::toml_file;
 
 /// The name and contents of each built-in workload.
 pub(crate) const SHIPPED: &[(&str, &str)] = &[
@@ -34,49 +36,35 @@ pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("soak", include_str!("../../workloads/soak.toml")),
 ];
 
-/// An error while loading a workload.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum WorkloadError {
-    #[error(
-        "no built-in workload is called `{name}`{suggestion}\nbuilt-in: {shipped}\na file path must end in .toml or contain a /"
-    )]
-    Unknown { name: String, suggestion: String, shipped: String },
-    #[error("{path}: {error}")]
-    Unreadable { path: String, error: io::Error },
-    #[error("{}", lines(.0))]
-    Invalid(Vec<Problem>),
-}
-
 /// Loads a built-in workload by name, or a workload file by path.
-pub(crate) fn load(name_or_path: &str) -> Result<Workload, WorkloadError> {
+pub(crate) fn load(name_or_path: &str) -> Result<Workload, Failure> {
     if let Some((name, text)) = SHIPPED.iter().find(|(name, _)| *name == name_or_path) {
         return parse(&format!("{name}.toml"), text);
     }
     let looks_like_a_path = name_or_path.contains('/') || name_or_path.ends_with(".toml");
     if !looks_like_a_path && !Path::new(name_or_path).exists() {
         let names = SHIPPED.iter().map(|(name, _)| *name);
-        return Err(WorkloadError::Unknown {
-            name: name_or_path.to_owned(),
-            suggestion: toml_file::did_you_mean(name_or_path, names.clone()),
-            shipped: names.collect::<Vec<_>>().join(", "),
-        });
+        let suggestion = toml_file::did_you_mean(name_or_path, names.clone());
+        let names = names.collect::<Vec<_>>().join(", ");
+        return Err(Failure::usage(format!(
+            "no built-in workload is called `{name_or_path}`{suggestion}\nbuilt-in: {names}\na file path must end in .toml or contain a /"
+        )));
     }
-    let unreadable = |error| WorkloadError::Unreadable { path: name_or_path.to_owned(), error };
+    let unreadable = |error| Failure::usage(format!("{name_or_path}: {error}"));
     parse(name_or_path, &fs::read_to_string(name_or_path).map_err(unreadable)?)
 }
 
 /// Parses and validates the text of a workload file.
-pub(crate) fn parse(path: &str, text: &str) -> Result<Workload, WorkloadError> {
-    let mut workload: Workload =
-        toml_file::parse(path, text).map_err(|problem| WorkloadError::Invalid(vec![problem]))?;
+pub(crate) fn parse(path: &str, text: &str) -> Result<Workload, Failure> {
+    let mut workload: Workload = toml_file::parse(path, text)?;
     workload.complete(names_partitioner(text));
     let mut violations = workload.check();
     violations.extend(keys_beside_none(&workload, text));
     if violations.is_empty() {
         return Ok(workload);
     }
-    let locate = |violation: Violation| toml_file::problem_of(path, text, violation.keys, violation.message);
-    Err(WorkloadError::Invalid(violations.into_iter().map(locate).collect()))
+    let locate = |it: Violation| toml_file::problem_of(path, text, it.keys, it.message).to_string();
+    Err(Failure::usage(violations.into_iter().map(locate).collect::<Vec<_>>().join("\n")))
 }
 
 fn names_partitioner(text: &str) -> bool {
@@ -86,14 +74,11 @@ fn names_partitioner(text: &str) -> bool {
 
 /// Rejects extra settings next to `kind = "none"`, which serde accepts for a variant without fields.
 fn keys_beside_none(workload: &Workload, text: &str) -> Option<Violation> {
-    let keys: &[&str] = &["records", "keys"];
-    let has_extra_keys = workload.records.keys == super::Keys::None && toml_file::key_count(text, keys) > 1;
+    let file = DeTable::parse(text).ok()?.into_inner();
+    let keys = file.get("records")?.get_ref().get("keys")?.get_ref().as_table()?;
+    let has_extra_keys = workload.records.keys == super::Keys::None && keys.len() > 1;
     has_extra_keys.then(|| Violation {
         keys: &["records", "keys", "kind"],
         message: "keys of kind `none` have no other settings".to_owned(),
     })
-}
-
-fn lines(problems: &[Problem]) -> String {
-    problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }

@@ -1,6 +1,6 @@
 //! The `workloads` command: lists the built-in workloads, or prints one.
 
-use super::file::{SHIPPED, WorkloadError};
+use super::file::SHIPPED;
 use super::load;
 use crate::failure::Failure;
 
@@ -12,9 +12,8 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
-    let wrong = |error: WorkloadError| Failure::usage(error.to_string());
     if let Some(name) = &args.name {
-        load(name).map_err(wrong)?;
+        load(name)?;
         let text = SHIPPED.iter().find(|(shipped, _)| shipped == name).map(|(_, text)| *text);
         print!(
             "{}",
@@ -23,7 +22,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         return Ok(());
     }
     for (name, _) in SHIPPED {
-        let workload = load(name).map_err(wrong)?;
+        let workload = load(name)?;
         println!("{name}\n    {}", workload.about);
     }
     Ok(())

@@ -38,7 +38,7 @@ impl Overrides {
             produce.burst.take_if(|burst| Some(*burst) == workload.produce.burst);
         }
         match changed.check().first() {
-            Some(violation) => Err(wrong(format!("{}: {}", violation.keys.join("."), violation.message))),
+            Some(violation) => Err(wrong(violation.to_string())),
             None => Ok(changed),
         }
     }

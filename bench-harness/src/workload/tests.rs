@@ -1,5 +1,6 @@
-use super::file::{SHIPPED, WorkloadError, load, parse};
+use super::file::{SHIPPED, load, parse};
 use super::*;
+use crate::failure::Failure;
 
 const MINIMAL: &str = "name = 'x'\n[topics]\n[records]\n[produce]\nrate = 10.0\n";
 
@@ -52,7 +53,10 @@ fn unknown_name_lists_the_built_in_workloads() {
     );
     assert!(error.contains("durable-single"), "{error}");
     let error = load("./not-there.toml").unwrap_err();
-    assert!(matches!(error, WorkloadError::Unreadable { .. }), "{error}");
+    assert!(
+        matches!(&error, Failure::Usage(why) if why.starts_with("./not-there.toml: No such file")),
+        "{error}"
+    );
 }
 
 #[test]
@@ -68,6 +72,7 @@ fn unknown_keys_are_rejected_with_their_location() {
     check(&MINIMAL.replace("[records]", "[records]\nkeys = { kind = 'uniform', cnt = 3 }"), "w.toml:4:");
     let stray = MINIMAL.replace("[records]", "[records]\nkeys = { kind = 'none', count = 3 }");
     assert_eq!(error_of(&stray), "w.toml:4:17: keys of kind `none` have no other settings");
+    assert_eq!(parse("w.toml", &stray.replace(", count = 3", "")).unwrap().records.keys, Keys::None);
     let text = MINIMAL.replace("[topics]", "[topics]\npartitons = 3");
     assert!(error_of(&text).ends_with("; did you mean `partitions`?"), "{}", error_of(&text));
     check("name = 'x'\n[topics\n", "w.toml:2:");
