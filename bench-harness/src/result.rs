@@ -35,7 +35,6 @@ pub(crate) struct RunResult {
     pub(crate) seconds: Vec<Second>,
     pub(crate) generator: Generator,
     /// The CPU utilization of the load generator's host in the measurement window; `None` if unavailable.
-    #[serde(default)]
     pub(crate) all_cpus: Option<CpuUtilization>,
     /// `None` if the broker's process is on another host or unknown.
     pub(crate) broker: Option<BrokerCost>,
@@ -143,7 +142,6 @@ pub(crate) struct RecordCounts {
     #[serde(default)]
     pub(crate) measured_delivered: u64,
     /// Whether the page cache was dropped before the consumers started; `None` if that was not requested.
-    #[serde(default)]
     pub(crate) is_cold: Option<bool>,
     /// The partitions that had faults.
     #[serde(default)]
@@ -276,7 +274,6 @@ pub(crate) struct Generator {
     /// The delay from a record's scheduled send time until it was submitted to the client.
     pub(crate) lag: Option<Percentiles>,
     /// An upper bound on the delay that consumers added, by fetching late and by reading responses late.
-    #[serde(default)]
     pub(crate) reading_lag: Option<Percentiles>,
     /// Seconds of the measurement window in which consumers were saturated and left records unread on the
     /// broker.
@@ -316,10 +313,8 @@ pub(crate) struct BrokerCost {
     pub(crate) write_amplification: Option<f64>,
     /// Bytes written to the data directory's disk by any process, from before the warm-up until the final
     /// sync. Includes the file system's journal; excludes data that was never written back.
-    #[serde(default)]
     pub(crate) disk_written_bytes: Option<u64>,
     /// `disk_written_bytes` per byte acknowledged in that time.
-    #[serde(default)]
     pub(crate) disk_write_amplification: Option<f64>,
     /// Bytes read from that disk in the same time.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -25,7 +25,6 @@ pub(crate) struct GroupsResult {
     pub(crate) partitions: u32,
     pub(crate) connections: usize,
     /// Set for `rebalance` only.
-    #[serde(default)]
     pub(crate) leavers: Option<Leavers>,
     /// Why the run ended early; `None` if it completed.
     pub(crate) why_incomplete: Option<String>,

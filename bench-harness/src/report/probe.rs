@@ -31,12 +31,9 @@ struct Case {
     bytes: u64,
     depth: u64,
     /// `raw disk` only: each write is synced before it completes.
-    #[serde(default)]
     dsync: Option<bool>,
-    #[serde(default)]
     prewritten: Option<bool>,
     /// `raw echo` only.
-    #[serde(default)]
     connections: Option<u64>,
     p50_us: f64,
     p99_us: f64,

@@ -10,13 +10,11 @@ use crate::client::build_profile;
 pub(crate) struct TargetFacts {
     pub(crate) name: String,
     pub(crate) bootstrap: String,
-    #[serde(default)]
     pub(crate) version: Option<String>,
     /// The Cargo profile of a Millstream binary, if the binary reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) build_profile: Option<String>,
     /// `every-ack`, `os`, `mixed`, or unknown.
-    #[serde(default)]
     pub(crate) fsync: Option<String>,
     /// The user stated no policy, so `fsync` is only what the brokers' settings showed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -24,10 +22,8 @@ pub(crate) struct TargetFacts {
     /// The security protocol and SASL mechanism; `None` for plaintext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) security: Option<String>,
-    #[serde(default)]
     pub(crate) pid: Option<u32>,
     /// The time from the start of the broker's process to its first response.
-    #[serde(default)]
     pub(crate) start_up_us: Option<u64>,
     /// The broker's resource limits.
     #[serde(default)]

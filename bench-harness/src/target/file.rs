@@ -20,7 +20,6 @@ pub(crate) struct TargetFile {
     #[serde(default)]
     pub(crate) about: String,
     /// A fixed version. With `version_arguments`, the command's output is used instead.
-    #[serde(default)]
     pub(crate) version: Option<String>,
     #[serde(default)]
     pub(crate) version_arguments: Vec<String>,
@@ -31,7 +30,6 @@ pub(crate) struct TargetFile {
     #[serde(default)]
     pub(crate) durability: Durability,
     /// `None` for an external broker, which the harness never starts, stops or deletes.
-    #[serde(default)]
     pub(crate) start: Option<Start>,
     #[serde(default)]
     pub(crate) stop: Stop,
@@ -67,7 +65,6 @@ pub(crate) struct Start {
     /// A name without a slash is looked up next to this program, then in PATH.
     pub(crate) command: String,
     /// An environment variable that overrides the command. It is not passed on to the broker.
-    #[serde(default)]
     pub(crate) command_variable: Option<String>,
     #[serde(default)]
     pub(crate) arguments: Vec<String>,
@@ -83,17 +80,13 @@ pub(crate) struct Start {
     #[serde(default)]
     pub(crate) prepare: Vec<Vec<String>>,
     /// If set, the command is a JVM of at least this version.
-    #[serde(default)]
     pub(crate) java_at_least: Option<u32>,
     /// The name of the jar list that `target get` downloads. `{jars}` expands to its directory.
-    #[serde(default)]
     pub(crate) jars: Option<String>,
     /// An environment variable that overrides the jar directory.
-    #[serde(default)]
     pub(crate) jars_variable: Option<String>,
     /// The jar whose file name has the target's version, so that an overridden jar directory is labeled
     /// correctly.
-    #[serde(default)]
     pub(crate) version_jar: Option<String>,
     #[serde(default = "seconds_60", alias = "ready_patience_s")]
     pub(crate) ready_timeout_s: f64,
