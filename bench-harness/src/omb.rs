@@ -13,6 +13,7 @@ use std::path::PathBuf;
 
 use crate::client::group::Protocol;
 use crate::failure::Failure;
+use crate::report::file_name;
 use crate::toml_file::{self, Problem};
 use crate::workload::check::{CLIENTS_MAX, VALUE_BYTES_MIN};
 use crate::workload::{Arrivals, Consume, Keys, Produce, Records, StartPosition, Topics, Workload};
@@ -165,10 +166,6 @@ fn client_sets(kind: &str, each: u32, topics: u32, notes: &mut Vec<String>) -> u
     1
 }
 
-fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
-}
-
 fn records(fields: &Fields<'_>, notes: &mut Vec<String>) -> Result<Records, Problem> {
     let mut bytes: u32 = fields.required_number("messageSize")?;
     if bytes < VALUE_BYTES_MIN {
@@ -195,7 +192,7 @@ fn records(fields: &Fields<'_>, notes: &mut Vec<String>) -> Result<Records, Prob
                 ));
                 Keys::Uniform { count: KEYS }
             }
-            other => return Err(fields.problem(entry, format!("unknown keyDistributor `{other}`"))),
+            other => return Err(entry.problem(format!("unknown keyDistributor `{other}`"))),
         },
     };
     Ok(Records { bytes, keys, randomness })
@@ -298,11 +295,11 @@ impl Fields<'_> {
         match self.entries.iter().find(|entry| !names().any(|name| name == entry.key)) {
             None => Ok(()),
             Some(entry) if entry.key == "driverClass" => {
-                Err(self.problem(entry, "this is a driver file; pass it with --driver".into()))
+                Err(entry.problem("this is a driver file; pass it with --driver".into()))
             }
             Some(entry) => {
                 let suggestion = toml_file::did_you_mean(&entry.key, names());
-                Err(self.problem(entry, format!("unknown setting `{}`{suggestion}", entry.key)))
+                Err(entry.problem(format!("unknown setting `{}`{suggestion}", entry.key)))
             }
         }
     }
@@ -321,21 +318,11 @@ impl Fields<'_> {
     }
 
     fn required_number<N: std::str::FromStr>(&self, key: &str) -> Result<N, Problem> {
-        self.required(key).and_then(|entry| self.read(entry))
+        self.required(key).and_then(number)
     }
 
     fn number<N: std::str::FromStr>(&self, key: &str) -> Result<Option<N>, Problem> {
-        self.find(key).map(|entry| self.read(entry)).transpose()
-    }
-
-    fn read<N: std::str::FromStr>(&self, entry: &Entry) -> Result<N, Problem> {
-        // YAML written for Java may use underscores, as in 1_000_000.
-        entry.value.replace('_', "").parse().map_err(|_| {
-            self.problem(
-                entry,
-                format!("`{}`: `{}` is not a valid number for this setting", entry.key, entry.value),
-            )
-        })
+        self.find(key).map(number).transpose()
     }
 
     fn boolean(&self, key: &str) -> Result<bool, Problem> {
@@ -343,13 +330,16 @@ impl Fields<'_> {
         match entry.value.to_ascii_lowercase().as_str() {
             "true" => Ok(true),
             "false" => Ok(false),
-            other => Err(self.problem(entry, format!("`{key}`: `{other}` is neither true nor false"))),
+            other => Err(entry.problem(format!("`{key}`: `{other}` is neither true nor false"))),
         }
     }
+}
 
-    fn problem(&self, entry: &Entry, message: String) -> Problem {
-        Problem { path: self.path.to_owned(), line: entry.line, column: 1, message }
-    }
+fn number<N: std::str::FromStr>(entry: &Entry) -> Result<N, Problem> {
+    let Entry { key, value, .. } = entry;
+    let invalid = |_| entry.problem(format!("`{key}`: `{value}` is not a valid number for this setting"));
+    // YAML written for Java may use underscores, as in 1_000_000.
+    value.replace('_', "").parse().map_err(invalid)
 }
 
 #[cfg(test)]

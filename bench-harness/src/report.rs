@@ -216,7 +216,7 @@ fn select_runs(
     results.into_iter().zip(baselines).map(run).collect()
 }
 
-fn file_name(path: &str) -> &str {
+pub(crate) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 

@@ -36,14 +36,8 @@ pub(super) fn apply(path: &str, text: &str, converted: &mut Converted) -> Result
     entries.sort_by_key(|entry| entry.key != "commonConfig");
     let produce = &mut converted.workload.produce;
     (produce.batch_bytes, produce.in_flight, produce.idempotent) = (BATCH_BYTES, IN_FLIGHT, true);
-    let mut file = File {
-        path,
-        converted,
-        class: Class::Kafka,
-        linger_ms: None,
-        auto_commit: false,
-        auto_commit_ms: None,
-    };
+    let mut file =
+        File { converted, class: Class::Kafka, linger_ms: None, auto_commit: false, auto_commit_ms: None };
     for entry in &entries {
         file.entry(entry)?;
     }
@@ -62,7 +56,6 @@ enum Class {
 }
 
 struct File<'a> {
-    path: &'a str,
     converted: &'a mut Converted,
     class: Class,
     linger_ms: Option<f64>,
@@ -80,21 +73,21 @@ impl File<'_> {
                     name if name.contains("redpanda.tx.") => Class::RedpandaTransactions,
                     name if name.contains("redpanda") => Class::Redpanda,
                     name if name.contains("kafka") => Class::Kafka,
-                    _ => return Err(self.problem(entry, format!("`{}` is not a Kafka driver", entry.value))),
+                    _ => return Err(entry.problem(format!("`{}` is not a Kafka driver", entry.value))),
                 };
             }
             // OMB does not apply them to existing topics either.
             "replicationFactor" | "topicConfig" if !self.converted.workload.topics.existing.is_empty() => {}
             "replicationFactor" => {
-                self.converted.workload.topics.replication_factor = self.read(entry, "", &entry.value)?;
+                self.converted.workload.topics.replication_factor = read(entry, &entry.key, &entry.value)?;
             }
             "topicConfig" => {
                 let settings =
-                    self.properties(entry)?.into_iter().map(|it| (it.name, it.text.trim().to_owned()));
+                    read_properties(entry)?.into_iter().map(|it| (it.name, it.text.trim().to_owned()));
                 self.converted.workload.topics.config.extend(settings);
             }
             "commonConfig" | "producerConfig" | "consumerConfig" => {
-                for property in self.properties(entry)? {
+                for property in read_properties(entry)? {
                     self.client_setting(entry, &property)?;
                 }
             }
@@ -103,17 +96,12 @@ impl File<'_> {
         Ok(())
     }
 
-    fn properties(&self, entry: &Entry) -> Result<Vec<Property>, Problem> {
-        properties::read(&entry.value)
-            .map_err(|_| self.problem(entry, format!("`{}`: {BAD_ESCAPE}", entry.key)))
-    }
-
     fn client_setting(&mut self, entry: &Entry, property: &Property) -> Result<(), Problem> {
         let (key, value) = (property.name.as_str(), property.text.trim());
         // A folded block (`>`) joins all settings into the value of the first.
         let has_more = value.split_once(' ').is_some_and(|(_, rest)| rest.contains('='));
         if has_more && !entry.value.contains('\n') && !key.starts_with("sasl.") {
-            return Err(self.problem(entry, format!("`{}` needs one setting per line, after `|`", entry.key)));
+            return Err(entry.problem(format!("`{}` needs one setting per line, after `|`", entry.key)));
         }
         if entry.key != "consumerConfig" && self.producer_setting(entry, key, value)?
             || entry.key != "producerConfig" && self.consumer_setting(entry, key, value)?
@@ -139,31 +127,30 @@ impl File<'_> {
 
     /// Returns whether the setting is known.
     fn producer_setting(&mut self, entry: &Entry, key: &str, value: &str) -> Result<bool, Problem> {
-        let mut produce = self.converted.workload.produce.clone();
+        let produce = &mut self.converted.workload.produce;
         match key {
-            "acks" => produce.acks = if value == "all" { -1 } else { self.read(entry, key, value)? },
-            "linger.ms" => self.linger_ms = Some(self.read(entry, key, value)?),
+            "acks" => produce.acks = if value == "all" { -1 } else { read(entry, key, value)? },
+            "linger.ms" => self.linger_ms = Some(read(entry, key, value)?),
             // Kafka: a batch size of 0 turns batching off.
-            "batch.size" => produce.batch_bytes = self.read::<u32>(entry, key, value)?.max(1),
+            "batch.size" => produce.batch_bytes = read::<u32>(entry, key, value)?.max(1),
             "compression.type" => value.clone_into(&mut produce.codec),
-            "max.in.flight.requests.per.connection" => produce.in_flight = self.read(entry, key, value)?,
-            "enable.idempotence" => produce.idempotent = self.read(entry, key, &value.to_lowercase())?,
+            "max.in.flight.requests.per.connection" => produce.in_flight = read(entry, key, value)?,
+            "enable.idempotence" => produce.idempotent = read(entry, key, &value.to_lowercase())?,
             _ => return Ok(false),
         }
-        self.converted.workload.produce = produce;
         Ok(true)
     }
 
     /// Returns whether the setting is known.
     fn consumer_setting(&mut self, entry: &Entry, key: &str, value: &str) -> Result<bool, Problem> {
-        let mut consume = self.converted.workload.consume.clone();
+        let consume = &mut self.converted.workload.consume;
         match (key, value.to_lowercase().as_str()) {
-            ("fetch.min.bytes", _) => consume.min_bytes = self.read(entry, key, value)?,
-            ("fetch.max.wait.ms", _) => consume.max_wait_ms = self.read(entry, key, value)?,
+            ("fetch.min.bytes", _) => consume.min_bytes = read(entry, key, value)?,
+            ("fetch.max.wait.ms", _) => consume.max_wait_ms = read(entry, key, value)?,
             ("group.protocol", "classic") => consume.group = consume.group.and(Some(Protocol::Classic)),
             ("group.protocol", "consumer") => consume.group = consume.group.and(Some(Protocol::Consumer)),
             ("enable.auto.commit", value) => self.auto_commit = value == "true",
-            ("auto.commit.interval.ms", _) => self.auto_commit_ms = Some(self.read(entry, key, value)?),
+            ("auto.commit.interval.ms", _) => self.auto_commit_ms = Some(read(entry, key, value)?),
             ("auto.offset.reset", "earliest") if !self.converted.workload.topics.existing.is_empty() => {
                 consume.from = StartPosition::Beginning;
             }
@@ -173,7 +160,6 @@ impl File<'_> {
             }
             _ => return Ok(false),
         }
-        self.converted.workload.consume = consume;
         Ok(true)
     }
 
@@ -240,13 +226,12 @@ impl File<'_> {
     fn note(&mut self, note: &str) {
         self.converted.notes.push(note.to_owned());
     }
+}
 
-    fn read<N: FromStr>(&self, entry: &Entry, key: &str, value: &str) -> Result<N, Problem> {
-        let name = if key.is_empty() { entry.key.as_str() } else { key };
-        value.parse().map_err(|_| self.problem(entry, format!("`{name}`: invalid value `{value}`")))
-    }
+fn read_properties(entry: &Entry) -> Result<Vec<Property>, Problem> {
+    properties::read(&entry.value).map_err(|_| entry.problem(format!("`{}`: {BAD_ESCAPE}", entry.key)))
+}
 
-    fn problem(&self, entry: &Entry, message: String) -> Problem {
-        Problem { path: self.path.to_owned(), line: entry.line, column: 1, message }
-    }
+fn read<N: FromStr>(entry: &Entry, key: &str, value: &str) -> Result<N, Problem> {
+    value.parse().map_err(|_| entry.problem(format!("`{key}`: invalid value `{value}`")))
 }

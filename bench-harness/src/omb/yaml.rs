@@ -9,17 +9,24 @@ use crate::toml_file::Problem;
 pub(super) struct Entry {
     pub(super) key: String,
     pub(super) value: String,
+    path: String,
     pub(super) line: usize,
 }
 
+impl Entry {
+    pub(super) fn problem(&self, message: String) -> Problem {
+        Problem { path: self.path.clone(), line: self.line, column: 1, message }
+    }
+}
+
 pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Entry>, Problem> {
-    let problem = |line: usize, message: String| Problem { path: path.to_owned(), line, column: 1, message };
     let lines: Vec<&str> = text.trim_start_matches('\u{feff}').lines().collect();
     let mut entries: Vec<Entry> = Vec::new();
     let mut at = 0;
     while at < lines.len() {
         let (line, number) = (lines[at].trim_end(), at + 1);
         at += 1;
+        let problem = |message: String| Problem { path: path.to_owned(), line: number, column: 1, message };
         if line.trim_start().is_empty() || line.trim_start().starts_with('#') || line == "---" {
             continue;
         }
@@ -27,33 +34,30 @@ pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Entry>, Problem> {
             break;
         }
         if line.starts_with([' ', '\t']) {
-            return Err(problem(
-                number,
-                "indented lines are supported only in a block scalar (`key: |`)".into(),
-            ));
+            return Err(problem("indented lines are supported only in a block scalar (`key: |`)".into()));
         }
         if line.starts_with(['-', '[', '{', '%', '&', '*', '!']) {
-            return Err(problem(number, "only `key: value` lines are supported".into()));
+            return Err(problem("only `key: value` lines are supported".into()));
         }
         let Some((key, rest)) = split(line) else {
             // Not quoted, because it may be a client's secret that lacks its indentation.
-            return Err(problem(number, "the line is not `key: value`".into()));
+            return Err(problem("the line is not `key: value`".into()));
         };
         if entries.iter().any(|entry| entry.key == key) {
-            return Err(problem(number, format!("`{key}` is given twice")));
+            return Err(problem(format!("`{key}` is given twice")));
         }
         let value = if key.ends_with("TopicList") {
-            let (items, used) = list(rest, &lines[at..]).map_err(|message| problem(number, message))?;
+            let (items, used) = list(rest, &lines[at..]).map_err(problem)?;
             at += used;
             items.join("\n")
         } else if rest.starts_with(['|', '>']) {
-            let (value, used) = block(rest, &lines[at..]).map_err(|message| problem(number, message))?;
+            let (value, used) = block(rest, &lines[at..]).map_err(problem)?;
             at += used;
             value
         } else {
-            scalar(rest).map_err(|message| problem(number, message))?
+            scalar(rest).map_err(problem)?
         };
-        entries.push(Entry { key: key.to_owned(), value, line: number });
+        entries.push(Entry { key: key.to_owned(), value, path: path.to_owned(), line: number });
     }
     Ok(entries)
 }
