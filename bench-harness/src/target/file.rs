@@ -171,7 +171,7 @@ impl TargetFile {
                 return Err(format!("{key} = {value}: must be 0 to 86400 seconds"));
             }
         }
-        self.limits.check()?;
+        self.limits.cpu_list()?;
         self.durability_value(self.fsync).map(|_| ())
     }
 
@@ -226,42 +226,22 @@ fn seconds_60() -> f64 {
 
 /// Expands `{placeholder}`s. Other braces are left unchanged.
 pub(crate) fn expanded(text: &str, values: &BTreeMap<&'static str, String>) -> String {
-    let mut expanded = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, word, after)) = next_placeholder(rest) {
-        expanded.push_str(before);
-        match values.get(word) {
-            Some(value) => expanded.push_str(value),
-            None => expanded.extend(["{", word, "}"]),
+    let mut pieces = text.split('{');
+    let mut expanded = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        match piece.split_once('}').and_then(|(word, after)| Some((values.get(word)?, after))) {
+            Some((value, after)) => expanded.extend([value, after]),
+            None => expanded.extend(["{", piece]),
         }
-        rest = after;
     }
-    expanded + rest
+    expanded
 }
 
+/// Only lowercase letters and underscores make a placeholder, so that a generated file may contain JSON.
 fn unknown_placeholder(text: &str) -> Option<&str> {
-    let mut rest = text;
-    while let Some((_, word, after)) = next_placeholder(rest) {
-        if !PLACEHOLDERS.contains(&word) {
-            return Some(word);
-        }
-        rest = after;
-    }
-    None
-}
-
-/// Splits `text` around its next `{placeholder}`: the text before it, its name, and the text after it.
-fn next_placeholder(text: &str) -> Option<(&str, &str, &str)> {
-    let mut from = 0;
-    while let Some(open) = text[from..].find('{').map(|at| from + at) {
-        let inside = &text[open + 1..];
-        let len = inside.find(|c: char| c != '_' && !c.is_ascii_lowercase()).unwrap_or(inside.len());
-        if len > 0 && inside[len..].starts_with('}') {
-            return Some((&text[..open], &inside[..len], &inside[len + 1..]));
-        }
-        from = open + 1;
-    }
-    None
+    let is_name = |word: &str| !word.is_empty() && word.chars().all(|c| c == '_' || c.is_ascii_lowercase());
+    let mut words = text.split('{').skip(1).filter_map(|piece| Some(piece.split_once('}')?.0));
+    words.find(|word| is_name(word) && !PLACEHOLDERS.contains(word))
 }
 
 /// The placeholders: the target's directory, the listen address and its parts, the command's path, the jar
@@ -339,5 +319,8 @@ mod tests {
             expanded("{dir}/a:{port} {\"json\": {}} {Dir} {", &values),
             "/x/a:9092 {\"json\": {}} {Dir} {"
         );
+        assert_eq!(expanded("{{port}} {a{dir} {host}", &values), "{9092} {a/x {host}");
+        assert_eq!(unknown_placeholder("a} {dir} {\"json\": {}} {Dir} {"), None);
+        assert_eq!(unknown_placeholder("{dir} {{no_such}}"), Some("no_such"));
     }
 }

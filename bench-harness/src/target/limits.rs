@@ -7,6 +7,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Child;
 use std::sync::{Mutex, PoisonError};
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
@@ -31,10 +32,6 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    pub(crate) fn check(&self) -> Result<(), String> {
-        self.cpu_list().map(|_| ())
-    }
-
     /// Returns these limits, with unset ones taken from `defaults`.
     pub(crate) fn or_defaults(&self, defaults: &Self) -> Self {
         Self {
@@ -89,12 +86,11 @@ impl Drop for Applied {
 /// Held while the process-wide open file limit is changed, so that no other thread saves the temporary value.
 static OPEN_FILES_LOCK: Mutex<()> = Mutex::new(());
 
-/// Calls `spawn` to start a process under the limits. `pid_of` extracts the process ID from its result.
-pub(crate) fn spawn_under<T>(
+/// Calls `spawn` to start a process under the limits.
+pub(crate) fn spawn_under(
     limits: &Limits,
-    spawn: impl FnOnce() -> io::Result<T>,
-    pid_of: impl FnOnce(&T) -> u32,
-) -> io::Result<(T, Applied)> {
+    spawn: impl FnOnce() -> io::Result<Child>,
+) -> io::Result<(Child, Applied)> {
     let mut applied = Applied::default();
     let cpus = limits.cpu_list().map_err(io::Error::other)?;
     let before = sched_getaffinity(None)?;
@@ -119,7 +115,7 @@ pub(crate) fn spawn_under<T>(
     drop(guard);
     let spawned = spawned?;
     if let Some(mib) = limits.memory_mib {
-        let how = limit_memory(pid_of(&spawned), mib << 20, &mut applied);
+        let how = limit_memory(spawned.id(), mib << 20, &mut applied);
         applied.limits.push(Limit { of: "memory".into(), requested: format!("{mib} MiB"), applied: how });
     }
     Ok((spawned, applied))
@@ -229,7 +225,7 @@ mod tests {
         let script = "sleep 0.2; ulimit -n; grep Cpus_allowed_list /proc/self/status; grep 'Max data' /proc/self/limits";
         let mut command = std::process::Command::new("sh");
         command.args(["-c", script]).stdout(std::process::Stdio::piped());
-        let (child, applied) = spawn_under(&limits, || command.spawn(), std::process::Child::id).unwrap();
+        let (child, applied) = spawn_under(&limits, || command.spawn()).unwrap();
         let output = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
         for limit in &applied.limits {
             if limit.applied.is_none() {

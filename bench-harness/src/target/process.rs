@@ -132,10 +132,9 @@ impl RunningBroker {
         let process = self.process.as_mut().expect("the directory was prepared before");
         let label = &self.facts.name;
         let started = Instant::now();
-        let (child, applied) =
-            spawn_under(limits, || process.broker(start)?.spawn(), Child::id).map_err(|error| {
-                Failure::failed(format!("{label}: cannot start {}: {error}", process.command.display()))
-            })?;
+        let (child, applied) = spawn_under(limits, || process.broker(start)?.spawn()).map_err(|error| {
+            Failure::failed(format!("{label}: cannot start {}: {error}", process.command.display()))
+        })?;
         self.facts.pid = Some(child.id());
         self.facts.limits.clone_from(&applied.limits);
         process.child = Some(child);
