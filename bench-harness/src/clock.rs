@@ -106,7 +106,7 @@ fn kernel_error_us() -> Option<f64> {
 }
 
 /// The CPU time used by all threads of this process.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CpuTime {
     pub(crate) user_s: f64,
     pub(crate) system_s: f64,

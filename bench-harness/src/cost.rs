@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use self::disk::{Disk, DiskCounters};
 use self::process::UsageSnapshot;
-pub(crate) use self::process::{cpu_seconds, disk_read_bytes};
+pub(crate) use self::process::{cpu_seconds, disk_read_bytes, field};
 pub(crate) use self::remote::MetricsUrl;
 use self::remote::Scrapes;
 use crate::load::Observer;

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use self::driver::GroupDriver;
-use self::findings::{GeneratorCpu, GroupsResult, Kind, Leavers, RequestStats};
+use self::findings::{GroupsResult, Kind, Leavers, RequestStats};
 use crate::broker::{Broker, BrokerArgs, UsageMeter};
 use crate::client::group::{Protocol, SESSION_TIMEOUT_MS};
 use crate::clock::{self, CpuTime, NS_PER_MS, NS_PER_S};
@@ -172,8 +172,7 @@ fn measure(
     let result = driver.run_for(clock::from_seconds(duration_s));
     findings.seconds = clock::seconds(clock::now_ns() - started_ns);
     meter.watch.measured();
-    let cpu = CpuTime::now().since(cpu);
-    findings.generator = GeneratorCpu { user_s: cpu.user_s, system_s: cpu.system_s };
+    findings.generator = CpuTime::now().since(cpu);
     findings.all_cpus = all.and_then(CpuTimes::until_now);
     findings.cluster = driver.cluster(isr_watch.finish());
     let count = std::mem::replace(&mut driver.pool.counters, member_pool::Counters::new());

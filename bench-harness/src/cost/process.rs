@@ -51,41 +51,31 @@ pub(super) struct UsageSnapshot {
 impl UsageSnapshot {
     pub(super) fn of_all(pids: &[u32]) -> io::Result<Self> {
         let mut all = Self { written_bytes: Some(0), ..Self::default() };
-        for pid in pids {
-            let one = Self::now(*pid)?;
-            all.user_s += one.user_s;
-            all.system_s += one.system_s;
-            all.switches.extend(one.switches);
-            all.resident_bytes += one.resident_bytes;
-            all.peak_resident_bytes += one.peak_resident_bytes;
-            all.written_bytes = all.written_bytes.zip(one.written_bytes).map(|(all, one)| all + one);
-        }
+        pids.iter().try_for_each(|pid| all.add(*pid))?;
         Ok(all)
     }
 
-    fn now(pid: u32) -> io::Result<Self> {
+    fn add(&mut self, pid: u32) -> io::Result<()> {
         let of = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}"));
         let (stat, status) = (of("stat")?, of("status")?);
         let (user_ticks, system_ticks) =
             cpu_ticks(&stat).ok_or_else(|| io::Error::other("malformed /proc/PID/stat"))?;
         let second = rustix::param::clock_ticks_per_second() as f64;
-        let mut switches = BTreeMap::new();
         for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
             let Some(id) = thread?.file_name().to_str().and_then(|id| id.parse().ok()) else { continue };
             // The thread may have exited in the meantime.
             if let Ok(status) = of(&format!("task/{id}/status")) {
-                switches.insert(id, context_switches(&status));
+                self.switches.insert(id, context_switches(&status));
             }
         }
-        Ok(Self {
-            user_s: user_ticks as f64 / second,
-            system_s: system_ticks as f64 / second,
-            switches,
-            resident_bytes: field(&status, "VmRSS:").unwrap_or(0) << 10,
-            peak_resident_bytes: field(&status, "VmHWM:").unwrap_or(0) << 10,
-            // The file is missing without task I/O accounting, and unreadable for another user's process.
-            written_bytes: of("io").ok().and_then(|io| field(&io, "write_bytes:")),
-        })
+        self.user_s += user_ticks as f64 / second;
+        self.system_s += system_ticks as f64 / second;
+        self.resident_bytes += field(&status, "VmRSS:").unwrap_or(0) << 10;
+        self.peak_resident_bytes += field(&status, "VmHWM:").unwrap_or(0) << 10;
+        // The file is missing without task I/O accounting, and unreadable for another user's process.
+        let written_bytes = of("io").ok().and_then(|io| field(&io, "write_bytes:"));
+        self.written_bytes = self.written_bytes.zip(written_bytes).map(|(all, one)| all + one);
+        Ok(())
     }
 
     pub(super) fn since(&self, before: &Self) -> BrokerCost {
@@ -113,7 +103,7 @@ fn context_switches(status: &str) -> u64 {
 }
 
 /// Parses the number that follows `name` at the start of a line.
-fn field(text: &str, name: &str) -> Option<u64> {
+pub(crate) fn field(text: &str, name: &str) -> Option<u64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
     rest.split_whitespace().next()?.parse().ok()
 }

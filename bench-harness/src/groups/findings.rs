@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::broker::Usage;
 use crate::client::group::Protocol;
+use crate::clock::CpuTime;
 use crate::conditions::fixed;
 use crate::machine::CpuUtilization;
 use crate::number;
@@ -37,7 +38,7 @@ pub(crate) struct GroupsResult {
     /// Responses in the measurement window that caused a retry, by error name.
     pub(crate) again: BTreeMap<String, u64>,
     pub(crate) rounds: Vec<Round>,
-    pub(crate) generator: GeneratorCpu,
+    pub(crate) generator: CpuTime,
     pub(crate) all_cpus: Option<CpuUtilization>,
     pub(crate) broker: Option<Usage>,
     /// Its replicas are those of `__consumer_offsets`, the only topic that is written to.
@@ -81,12 +82,6 @@ pub(crate) struct Round {
     pub(crate) again_ms: f64,
 }
 
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct GeneratorCpu {
-    pub(crate) user_s: f64,
-    pub(crate) system_s: f64,
-}
-
 /// Extracts a metric's values: one per round, a single one, or none.
 type Extract = fn(&GroupsResult) -> Vec<f64>;
 
@@ -128,7 +123,7 @@ pub(crate) const QUANTITIES: &[Quantity<Extract>] = &[
     }),
     metric("generator CPU", "% of one", "generator_cpu_percent", |it| {
         // `rebalance` does not measure the load generator's CPU time.
-        one(it.percent(it.generator.user_s + it.generator.system_s).filter(|share| *share > 0.0))
+        one(it.percent(it.generator.total_s()).filter(|share| *share > 0.0))
     }),
     metric("all CPUs busy", "%", "all_cpus_busy_percent", |it| one(it.all_cpus.map(|it| it.busy * 100.0))),
     metric("CPU time stolen", "%", "all_cpus_stolen_percent", |it| {

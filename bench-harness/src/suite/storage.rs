@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use super::disk_stall::StallWatch;
+use crate::cost;
 use crate::load::Observer;
 use crate::result::{Outcome, RunResult, Second};
 use crate::stop::Stop;
@@ -119,8 +120,5 @@ fn measure_write_back() -> Option<f64> {
 
 fn dirty_bytes() -> Option<u64> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let kib = |name| {
-        text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse::<u64>().ok()
-    };
-    Some((kib("Dirty:")? + kib("Writeback:")?) << 10)
+    Some((cost::field(&text, "Dirty:")? + cost::field(&text, "Writeback:")?) << 10)
 }

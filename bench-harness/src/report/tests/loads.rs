@@ -3,7 +3,8 @@
 use super::*;
 use crate::broker::Usage;
 use crate::client::group::Protocol;
-use crate::groups::findings::{GeneratorCpu, GroupsResult, Kind, Leavers, RequestStats, Round};
+use crate::clock::CpuTime;
+use crate::groups::findings::{GroupsResult, Kind, Leavers, RequestStats, Round};
 use crate::machine::Disk;
 use crate::result::ClusterFacts;
 
@@ -29,7 +30,7 @@ fn findings(target: &str, load: Kind, cpu_us: f64) -> GroupsResult {
         commits: (load == Kind::Commits).then(|| rate(None)),
         again: Default::default(),
         rounds: Vec::new(),
-        generator: GeneratorCpu { user_s: 1.0, system_s: 1.0 },
+        generator: CpuTime { user_s: 1.0, system_s: 1.0 },
         all_cpus: None,
         broker: Some(Usage {
             resident_before_bytes: 100 * MIB,
@@ -160,7 +161,7 @@ fn rebalances_show_medians_with_one_table_per_scenario() {
         let mut found = findings(target, Kind::Rebalance, 1.0);
         found.heartbeats = None;
         found.forming_s = 0.0;
-        found.generator = GeneratorCpu::default();
+        found.generator = CpuTime::default();
         found.leavers = Some(Leavers { count, crash: true, session_timeout_s: 45.0 });
         found.rounds = times.map(round).to_vec();
         found.again.insert("REBALANCE_IN_PROGRESS".into(), u64::from(count));
