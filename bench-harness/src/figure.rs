@@ -81,23 +81,19 @@ impl Figure {
         let (values, runs): (Vec<f64>, Vec<&RunResult>) =
             runs.into_iter().filter_map(|run| Some((metric(run)?, run))).unzip();
         let replicas = runs.first()?.cluster.map(|it| it.replicas);
-        let figure = Self::of(values)?.with_replicas(replicas).with_target(runs[0].target.clone());
+        let figure = Self::of(values)?.measured_on(runs[0].target.clone(), replicas);
         Some(figure.with_caveats(caveat::of_runs(runs)))
     }
 
-    pub(crate) fn with_replicas(self, replicas: Option<u32>) -> Self {
-        Self { replicas, ..self }
-    }
-
-    pub(crate) fn with_target(self, target: TargetFacts) -> Self {
-        Self { target: Some(Box::new(target)), ..self }
+    pub(crate) fn measured_on(self, target: TargetFacts, replicas: Option<u32>) -> Self {
+        Self { target: Some(Box::new(target)), replicas, ..self }
     }
 
     /// Adds the conditions of a command without a workload file.
     pub(crate) fn under(self, target: &TargetFacts, cluster: Option<ClusterFacts>) -> Self {
         let unsettled = (target.settled == Some(false)).then_some(Caveat::Unsettled);
         let shrunken = cluster.and_then(ClusterFacts::shrunken_isr).map(|_| Caveat::UnderReplicated);
-        let figure = self.with_replicas(cluster.map(|it| it.replicas)).with_target(target.clone());
+        let figure = self.measured_on(target.clone(), cluster.map(|it| it.replicas));
         figure.with_caveats(unsettled.into_iter().chain(shrunken))
     }
 

@@ -305,6 +305,13 @@ impl Plot {
     }
 }
 
+/// The parts of a line, which has a gap wherever a point is missing.
+pub(super) fn segments(points: impl Iterator<Item = Option<(f64, f64)>>) -> Vec<Vec<(f64, f64)>> {
+    let points = Vec::from_iter(points);
+    let parts = points.split(Option::is_none).filter(|part| !part.is_empty());
+    parts.map(|part| part.iter().flatten().copied().collect()).collect()
+}
+
 pub(super) fn points(series: &[Series]) -> impl Iterator<Item = (f64, f64)> {
     series.iter().flat_map(|it| it.parts.iter().flatten().copied())
 }

@@ -1,14 +1,13 @@
 //! Selects a section's plots and their data. `plot.rs` draws them.
 
 use super::histogram::Curve;
-use super::plot::{Axis, Bar, Kind, Plot, Series, bars, heights, points};
+use super::plot::{Axis, Bar, Kind, Plot, Series, bars, heights, points, segments};
 use super::run::Run;
 use super::section::Section;
 use super::timeline::{self, Timeline};
 use crate::caveat;
-use crate::figure::Figure;
 use crate::number;
-use crate::result::CostSource;
+use crate::result::{CostSource, RunResult};
 
 /// Returns all of a section's plots that have data.
 pub(super) fn of(section: &Section, targets: &[String], id: &str) -> Vec<Plot> {
@@ -95,7 +94,7 @@ fn timelines<'s>(section: &'s Section, targets: &[String], rate: Option<f64>) ->
 }
 
 fn latency_by_rate(section: &Section, targets: &[String], id: &str) -> Option<Plot> {
-    let series = by_rate(section, targets, |run| run.ack_p99_us());
+    let series = by_rate(section, targets, |it| Some(it.latency.as_ref()?.ack.p99_us));
     points(&series).next()?;
     Some(Plot {
         id: format!("{id}-knee"),
@@ -113,14 +112,12 @@ fn latency_by_rate(section: &Section, targets: &[String], id: &str) -> Option<Pl
 }
 
 fn throughput_by_rate(section: &Section, targets: &[String], id: &str) -> Option<Plot> {
-    let mut series = by_rate(section, targets, |run| Some(run.result.records.acked_per_s));
+    let mut series = by_rate(section, targets, |it| Some(it.records.acked_per_s));
     let greatest = section.rates().into_iter().fold(0.0, f64::max);
     for (color, target) in targets.iter().enumerate() {
-        let crosses: Vec<(f64, f64)> = section
-            .invalid()
-            .filter(|run| run.target() == *target)
-            .filter_map(|run| Some((run.rate()?, run.result.records.acked_per_s)))
-            .collect();
+        let invalid = section.runs_of(target).filter(|run| !run.is_valid());
+        let crosses =
+            Vec::from_iter(invalid.filter_map(|run| Some((run.rate()?, run.result.records.acked_per_s))));
         if !crosses.is_empty() {
             let label = format!("{target}: invalid");
             series.push(Series { label, color, kind: Kind::Invalid, parts: vec![crosses] });
@@ -146,32 +143,20 @@ fn throughput_by_rate(section: &Section, targets: &[String], id: &str) -> Option
 
 /// Builds one series per target. A rate at which a target has only invalid runs leaves a gap, and a
 /// median with a caveat is crossed out.
-fn by_rate(section: &Section, targets: &[String], of: fn(&Run) -> Option<f64>) -> Vec<Series> {
+fn by_rate(section: &Section, targets: &[String], of: fn(&RunResult) -> Option<f64>) -> Vec<Series> {
     let mut series = Vec::new();
     for (color, target) in targets.iter().enumerate() {
-        let mut parts = vec![Vec::new()];
-        let (mut crosses, mut caveats) = (Vec::new(), Vec::new());
-        let was_run =
-            |rate: f64| section.runs.iter().any(|run| run.target() == *target && run.rate() == Some(rate));
-        for rate in section.rates() {
-            let runs = section.valid_at(Some(rate)).filter(|run| run.target() == *target);
-            match (Figure::of(runs.filter_map(of)), parts.last_mut()) {
-                (Some(spread), Some(part)) => {
-                    part.push((rate, spread.median));
-                    let own = caveat::of_runs(section.counted(target, Some(rate)));
-                    crosses.extend((!own.is_empty()).then_some((rate, spread.median)));
-                    caveats.extend(own);
-                }
-                (None, Some(part)) if was_run(rate) && !part.is_empty() => parts.push(Vec::new()),
-                _ => {}
-            }
-        }
-        parts.retain(|part| !part.is_empty());
+        let was_run = |rate: &f64| section.runs_of(target).any(|run| run.rate() == Some(*rate));
+        let median = |rate: f64| Some((rate, section.figure(target, Some(rate), of)?.median));
+        let parts = segments(section.rates().into_iter().filter(was_run).map(median));
+        let caveats_at = |rate: f64| caveat::of_runs(section.counted(target, Some(rate)));
+        let crosses = Vec::from_iter(parts.concat().into_iter().filter(|it| !caveats_at(it.0).is_empty()));
         if !parts.is_empty() {
             series.push(Series { label: target.clone(), color, kind: Kind::Main, parts });
         }
         if !crosses.is_empty() {
-            let label = caveat::marked(target, &caveat::distinct(caveats));
+            let label =
+                caveat::marked(target, &caveat::distinct(crosses.iter().flat_map(|it| caveats_at(it.0))));
             series.push(Series { label, color, kind: Kind::Invalid, parts: vec![crosses] });
         }
     }
@@ -181,13 +166,12 @@ fn by_rate(section: &Section, targets: &[String], of: fn(&Run) -> Option<f64>) -
 pub(super) fn cpu_bars(section: &Section, targets: &[String], rate: Option<f64>, id: &str, out: &mut String) {
     let mut all = Vec::new();
     for (color, target) in targets.iter().enumerate() {
-        let runs = || section.valid_at(rate).filter(|run| run.target() == *target);
-        let spread = Figure::of(runs().filter_map(|run| run.result.cost().map(|it| it.cpu_us_per_record)));
-        let user = Figure::of(runs().filter_map(|run| {
-            let cost = run.result.cost().filter(|it| it.source == CostSource::Proc)?;
+        let spread = section.figure(target, rate, |it| Some(it.cost()?.cpu_us_per_record));
+        let user = section.figure(target, rate, |result| {
+            let cost = result.cost().filter(|it| it.source == CostSource::Proc)?;
             let total = cost.user_s + cost.system_s;
             (total > 0.0).then(|| cost.user_s / total)
-        }));
+        });
         let Some(spread) = spread.filter(|it| it.median > 0.0) else { continue };
         let (name, share) = user.map_or(("user and system", 1.0), |it| ("user", it.median));
         let parts = [(name, spread.median * share), ("system", spread.median * (1.0 - share))];

@@ -175,10 +175,6 @@ impl Section {
         self.runs.iter().filter(move |run| run.rate() == rate && run.is_valid())
     }
 
-    pub(super) fn invalid(&self) -> impl Iterator<Item = &Run> {
-        self.runs.iter().filter(|run| !run.is_valid())
-    }
-
     /// Returns the target's run with the median p99.
     pub(super) fn median_run(&self, target: &str, rate: Option<f64>) -> Option<&Run> {
         let mut runs: Vec<&Run> = self.valid_at(rate).filter(|run| run.target() == target).collect();

@@ -6,7 +6,7 @@ use tuning::system::format_cpu_list;
 
 use super::chapter::{Chapter, color_of};
 use super::description::describe_workload;
-use super::plot::{Axis, Kind, Plot, Series, heights};
+use super::plot::{Axis, Kind, Plot, Series, heights, segments};
 use super::table::{Column, Row, Table};
 use crate::caveat::{self, Caveat};
 use crate::conditions::Conditions;
@@ -204,8 +204,7 @@ impl SweepChapter {
             let color = color_of(&title, &mut palette);
             for &(suffix, kind, of) in lines {
                 let place = |point: &Point<'_>| Some((f64::from(point.count.value()), of(point)?.median));
-                let parts = points.split(|point| of(point).is_none()).filter(|part| !part.is_empty());
-                let parts = parts.map(|part| part.iter().filter_map(place).collect()).collect();
+                let parts = segments(points.iter().map(place));
                 let caveats = caveat::distinct(points.iter().filter_map(of).flat_map(|it| it.caveats));
                 let label = caveat::marked(&format!("{title}{suffix}"), &caveats);
                 series.push(Series { label, color, kind, parts });

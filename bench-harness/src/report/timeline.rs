@@ -1,7 +1,7 @@
 //! Plots of latency and throughput over the seconds of a run.
 
 use super::histogram::TOLERANCE;
-use super::plot::{Axis, Kind, Plot, Series, heights, points};
+use super::plot::{Axis, Kind, Plot, Series, heights, points, segments};
 use super::run::Run;
 use crate::caveat;
 use crate::conditions::Conditions;
@@ -127,15 +127,8 @@ fn span_note(timelines: &[Timeline<'_>], what: &str) -> String {
 
 /// Returns the maximum of each span as line segments. A span without an acknowledged record leaves a gap.
 fn parts(seconds: &[Second], of: fn(&Second) -> f64) -> Vec<Vec<(f64, f64)>> {
-    let mut parts = vec![Vec::new()];
-    for span in spans(seconds) {
+    segments(spans(seconds).map(|span| {
         let worst = span.iter().filter(|it| it.acked > 0).map(of).fold(0.0, f64::max);
-        match parts.last_mut() {
-            Some(part) if worst > 0.0 => part.push((span[0].at_s, worst)),
-            Some(part) if !part.is_empty() => parts.push(Vec::new()),
-            _ => {}
-        }
-    }
-    parts.retain(|part| !part.is_empty());
-    parts
+        (worst > 0.0).then_some((span[0].at_s, worst))
+    }))
 }

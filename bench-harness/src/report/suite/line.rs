@@ -66,12 +66,7 @@ impl Line {
 
     fn rate(findings: &Findings, case: &Case, name: &str, mut figures: [Option<Figure>; 2]) -> Option<Self> {
         let figures = TARGETS.map(|target| {
-            Some(
-                figures[target]
-                    .take()?
-                    .with_replicas(findings.replicas(target))
-                    .with_target(findings.facts(target)),
-            )
+            Some(figures[target].take()?.measured_on(findings.facts(target), findings.replicas(target)))
         });
         figures.iter().any(Option::is_some).then(|| Self {
             case: case.name().to_owned(),
