@@ -78,7 +78,7 @@ impl BrokerArgs {
             broker.close();
             return Err(Failure::usage(why));
         }
-        let machine = broker.started.as_ref().map(|(_, session)| session.machine().clone());
+        let machine = broker.started.as_ref().map(|(_, session)| session.machine.clone());
         let heading = FileHeader::of(kind, machine.unwrap_or_else(|| machine::facts(None)));
         let found = load(&mut broker);
         // The broker's exit reason is more useful than the client error that it caused.
@@ -97,7 +97,7 @@ impl BrokerArgs {
         let directory = output.parent().filter(|directory| !directory.as_os_str().is_empty());
         let session = self.site.session(directory.unwrap_or(Path::new(".")))?;
         let name = output.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        let running = session.start(&target, &target.limits(session.limits()), &name)?;
+        let running = session.start(&target, &target.limits(&session.limits), &name)?;
         Ok(Broker {
             facts: running.facts().clone(),
             security: running.security().clone(),

@@ -117,7 +117,7 @@ impl Comparison {
         let targets: Vec<TargetFacts> = targets.iter().map(Target::facts).collect();
         let labels: Vec<String> = targets.iter().map(|target| target.name.clone()).collect();
         Self {
-            heading: FileHeader::of(KIND, session.machine().clone()),
+            heading: FileHeader::of(KIND, session.machine.clone()),
             complete: false,
             rounds,
             workload: workload.clone(),

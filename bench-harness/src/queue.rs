@@ -52,7 +52,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     targets.iter().try_for_each(Target::check_installed)?;
     let session = args.session.session("queue")?;
     let no_runs = |it: &Target| TargetRuns { target: it.facts(), runs: Vec::new(), failures: Vec::new() };
-    let heading = FileHeader::of(KIND, session.machine().clone());
+    let heading = FileHeader::of(KIND, session.machine.clone());
     let mut findings = Findings { load: args.load.clone(), targets: targets.iter().map(no_runs).collect() };
     let record = |findings: &mut Findings, Turn { round, target }| {
         let outcome = run_on(&session, &targets[target], &limits, &args.load, round);

@@ -134,7 +134,7 @@ pub(crate) struct RoundResult {
 impl Document {
     fn new(target: &Target, args: &Args, session: &Session) -> Self {
         Self {
-            heading: FileHeader::of("recovery", session.machine().clone()),
+            heading: FileHeader::of("recovery", session.machine.clone()),
             target: TargetFacts { name: target.label.clone(), ..TargetFacts::default() },
             gib: args.gib,
             partitions: args.partitions,
@@ -152,7 +152,7 @@ fn measure(
     round: u32,
 ) -> Result<(TargetFacts, RoundResult), Failure> {
     let failed = |error: ClientError| Failure::failed(format!("{}: {error}", target.label));
-    let limits = &target.limits(session.limits());
+    let limits = &target.limits(&session.limits);
     let mut running = session.start(target, limits, &format!("{round}-{}", target.label))?;
     let mut facts = running.facts().clone();
     let mut times = RoundResult { empty_response_ms: start_up_ms(&running), ..RoundResult::default() };

@@ -43,10 +43,12 @@ pub(crate) struct HostArgs {
 pub(crate) struct Session {
     pub(crate) id: String,
     pub(crate) output: PathBuf,
-    scratch: PathBuf,
+    /// The directory for the brokers' data.
+    pub(crate) scratch: PathBuf,
     settle: Duration,
-    machine: serde_json::Value,
-    limits: Limits,
+    pub(crate) machine: serde_json::Value,
+    /// The limits from the command line.
+    pub(crate) limits: Limits,
     /// Warmed-up brokers (`run-in`) that are kept between runs, by label.
     kept: RefCell<BTreeMap<String, RunningBroker>>,
 }
@@ -96,15 +98,6 @@ impl HostArgs {
 }
 
 impl Session {
-    pub(crate) fn machine(&self) -> &serde_json::Value {
-        &self.machine
-    }
-
-    /// The limits from the command line.
-    pub(crate) fn limits(&self) -> &Limits {
-        &self.limits
-    }
-
     /// Starts a fresh broker that logs to `NAME.log`.
     pub(crate) fn start(
         &self,
@@ -157,11 +150,6 @@ impl Session {
                 return;
             }
         }
-    }
-
-    /// The directory for the brokers' data.
-    pub(crate) fn scratch(&self) -> &Path {
-        &self.scratch
     }
 
     /// Atomically writes a JSON document to the result directory.

@@ -34,7 +34,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     target.check_fresh()?;
     target.check_installed()?;
     let session = args.grounds.session("start")?;
-    let mut running = session.start(&target, &target.limits(session.limits()), &target.label)?;
+    let mut running = session.start(&target, &target.limits(&session.limits), &target.label)?;
     println!("{}", as_external(&target, &running));
     while !stop::is_requested() {
         if let Some(why) = running.exit_reason() {

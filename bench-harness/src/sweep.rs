@@ -42,7 +42,7 @@ fn in_session(
 ) -> Result<(), Failure> {
     targets.iter().try_for_each(Target::check_installed)?;
     let session = options.grounds.session(kind)?;
-    let heading = &FileHeader::of(kind, session.machine().clone());
+    let heading = &FileHeader::of(kind, session.machine.clone());
     let load = &mut generator(&options.generator);
     let outcome = steps(&mut Sweep { session: &session, targets, load, heading });
     eprintln!("results are in {}", session.output.display());
@@ -58,7 +58,7 @@ impl Sweep<'_> {
         placement: Option<&Placement>,
         name: &str,
     ) -> Trial {
-        let mut limits = target.limits(self.session.limits());
+        let mut limits = target.limits(&self.session.limits);
         if let Some(placement) = placement {
             limits.cpus = Some(format_cpu_list(&placement.broker_cpus));
             let target = target.with_cores(placement.cores);

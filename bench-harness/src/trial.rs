@@ -168,7 +168,7 @@ impl Session {
                 result.target.fsync = observed.or(result.target.fsync.take());
             }
             result.session = Some(self.id.clone());
-            result.machine = self.machine().clone();
+            result.machine = self.machine.clone();
             result.command = std::env::args().collect();
             if let Some(why) = exit_reason.clone() {
                 result.outcome = Outcome::Incomplete { why };

@@ -124,7 +124,7 @@ impl<'r> Contest<'r> {
             extras.extend(
                 commits.iter().flat_map(|it| [("commit_p50_us", it.p50_us), ("commit_p99_us", it.p99_us)]),
             );
-            extras.extend(watch.longest_stall().map(|stall| (DISK_STALL, stall.as_secs_f64() * 1e6)));
+            extras.extend(watch.longest_stall.map(|stall| (DISK_STALL, stall.as_secs_f64() * 1e6)));
             write_back = watch.finish(&mut result);
             Ok(result)
         };

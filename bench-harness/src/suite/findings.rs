@@ -76,7 +76,7 @@ impl Findings {
             harness: env!("CARGO_PKG_VERSION").to_owned(),
             session: session.id.clone(),
             began_ms: clock::wall_ms(),
-            machine: serde_json::from_value(session.machine().clone()).unwrap_or_default(),
+            machine: serde_json::from_value(session.machine.clone()).unwrap_or_default(),
             settings,
             targets,
             plan,

@@ -29,7 +29,7 @@ pub(super) struct StorageWatch<'o> {
     /// The brokers' data, whose disk is watched for stalls.
     directory: Option<&'o Path>,
     stalls: Option<StallWatch>,
-    longest_stall: Option<Duration>,
+    pub(super) longest_stall: Option<Duration>,
 }
 
 impl<'o> StorageWatch<'o> {
@@ -57,10 +57,6 @@ impl<'o> StorageWatch<'o> {
 
     pub(super) fn with_stalls_of(self, directory: Option<&'o Path>) -> Self {
         Self { directory, ..self }
-    }
-
-    pub(super) fn longest_stall(&self) -> Option<Duration> {
-        self.longest_stall
     }
 
     /// Turns a faultless run that was stopped for lack of space into a shorter one. Returns the bytes per

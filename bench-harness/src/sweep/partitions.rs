@@ -126,7 +126,7 @@ pub(super) fn measure_floor(
         rate: workload.produce.rate,
         duration_s: workload.duration_s,
     };
-    match floor::measure(session.scratch(), appends) {
+    match floor::measure(&session.scratch, appends) {
         Ok(floor) => {
             eprintln!("  {}", floor.summary());
             sample.measurement = Some(Measurement {

@@ -229,7 +229,7 @@ fn a_kept_broker_serves_different_workloads() {
     target.run_in_s = Some(0.0);
     for name in ["keyed-1k", "paced-1k"] {
         let (workload, path) = (crate::workload::load(name).unwrap(), format!("{name}/1"));
-        output.0.run(&target, output.0.limits(), &workload, &path, &mut |workload, broker, _, _| {
+        output.0.run(&target, &output.0.limits, &workload, &path, &mut |workload, broker, _, _| {
             pids.push(broker.facts().pid.unwrap());
             Ok(result(workload, 1.0))
         });
