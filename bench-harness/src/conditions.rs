@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::figure::Figure;
 use crate::number;
-use crate::result::{ClusterFacts, RunResult, TargetFacts};
+use crate::result::{ClusterFacts, RunResult, TargetFacts, name_of};
 use crate::workload::{Keys, Partitioner, Workload};
 
 pub(crate) mod fixed;
@@ -91,7 +91,7 @@ impl Conditions {
     pub(crate) fn without_fsync(&self) -> String {
         let mut parts = vec![self.describe_keys()];
         if self.keys.is_some() {
-            parts.extend([self.partitioner_name().to_owned(), self.describe_batches()]);
+            parts.extend([name_of(self.partitioner), self.describe_batches()]);
         }
         parts.extend(self.generators.map(|count| number::with_noun(count, "generator")));
         parts.push(describe_cluster(self.replicas, self.shrunken_isr, self.brokers));
@@ -108,14 +108,6 @@ impl Conditions {
             Some(Keys::Zipf { count, exponent }) => {
                 format!("{} keys (zipf {exponent})", number::integer(count))
             }
-        }
-    }
-
-    /// The partitioner, as a workload file names it.
-    pub(crate) fn partitioner_name(&self) -> &'static str {
-        match self.partitioner {
-            Partitioner::Sticky => "sticky",
-            Partitioner::RoundRobin => "round_robin",
         }
     }
 

@@ -25,7 +25,7 @@ use crate::cost::CPU_SCOPE;
 use crate::failure::Failure;
 use crate::load::Observer;
 use crate::number;
-use crate::result::{ClusterFacts, CostSource, TargetFacts};
+use crate::result::{ClusterFacts, CostSource, TargetFacts, name_of};
 use crate::stop;
 
 #[derive(Debug, clap::Args)]
@@ -183,10 +183,7 @@ fn round(address: &str, security: &Security, clients: u32, frame: &[u8]) -> io::
 }
 
 fn markdown(it: &Document) -> String {
-    let what = match it.what {
-        LookupKind::Metadata => "metadata",
-        LookupKind::Configs => "configs",
-    };
+    let what = name_of(it.what);
     let mut text = format!(
         "## lookups: {}, {what} of {} for {} at once, {}\n\n| | | |\n|--|--|--:|\n",
         it.target.title(),

@@ -5,6 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::failure::Failure;
+use crate::result::name_of;
 use crate::session::SessionArgs;
 use crate::stop;
 use crate::target::{RunningBroker, Target};
@@ -52,7 +53,7 @@ fn as_external(target: &Target, running: &RunningBroker) -> String {
     let mut parts = vec![
         "external".to_owned(),
         format!("label={}", target.label),
-        format!("fsync={}", target.fsync.name()),
+        format!("fsync={}", name_of(target.fsync)),
         format!("bootstrap={}", facts.bootstrap),
     ];
     parts.extend(facts.version.iter().map(|version| format!("version={version}")));

@@ -9,6 +9,7 @@ use self::findings::{BARE_DISK, Count, Findings, Pace, Sample};
 use self::placement::Placement;
 use crate::failure::Failure;
 use crate::heading::FileHeader;
+use crate::result::name_of;
 use crate::runner::{self, Turn};
 use crate::session::Session;
 use crate::target::{Target, run_on_cpus};
@@ -84,7 +85,7 @@ impl Sweep<'_> {
         has_floor: bool,
     ) -> Result<(), Failure> {
         let Self { session, targets, heading, .. } = *self;
-        eprintln!("{count}, {}", Pace::of(workload.produce.rate).name());
+        eprintln!("{count}, {}", name_of(Pace::of(workload.produce.rate)));
         let mut labels = runner::labels(targets);
         labels.extend(has_floor.then_some(BARE_DISK));
         let record = |findings: &mut Findings, Turn { round, target }| {
@@ -100,7 +101,7 @@ impl Sweep<'_> {
 
     fn measure(&mut self, findings: &mut Findings, mut sample: Sample, target: &Target, workload: &Workload) {
         let Sample { count, pace, round, .. } = sample;
-        let name = format!("{RUNS}/{}-{}-{round}-{}", count.value(), pace.name(), target.label);
+        let name = format!("{RUNS}/{}-{}-{round}-{}", count.value(), name_of(pace), target.label);
         let placement = findings.placement(count);
         let trial = self.run(target, workload, placement, &name);
         sample.file = trial.file.map(|_| format!("{name}.json"));

@@ -14,7 +14,7 @@ use crate::client::security::Security;
 use crate::cost::MetricsUrl;
 use crate::failure::Failure;
 use crate::number::seconds;
-use crate::result::TargetFacts;
+use crate::result::{TargetFacts, name_of};
 
 pub(crate) mod directory;
 mod executable;
@@ -194,7 +194,7 @@ impl Target {
             name: self.label.clone(),
             version: self.version.clone(),
             build_profile: self.build_profile.clone(),
-            fsync: Some(self.fsync.name().to_owned()),
+            fsync: Some(name_of(self.fsync)),
             security: self.security.name(),
             ..TargetFacts::default()
         }

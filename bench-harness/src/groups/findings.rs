@@ -146,16 +146,6 @@ fn ms(rate: &Option<RequestStats>, of: fn(&Percentiles) -> f64) -> Vec<f64> {
     one(rate.as_ref().filter(|rate| rate.latency.count > 0).map(|rate| of(&rate.latency) / 1e3))
 }
 
-impl Kind {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Steady => "steady",
-            Self::Commits => "commits",
-            Self::Rebalance => "rebalance",
-        }
-    }
-}
-
 impl GroupsResult {
     /// Describes the load in one line.
     pub(crate) fn text(&self) -> String {

@@ -6,11 +6,12 @@ use super::findings::{GroupsResult, QUANTITIES};
 use crate::cost::CPU_SCOPE;
 use crate::figure::Figure;
 use crate::number;
+use crate::result::name_of;
 
 pub(super) fn markdown(findings: &GroupsResult) -> String {
     let mut text = format!(
         "## groups, {}: {}, {}\n\n| | | |\n|--|--|--:|",
-        findings.load.name(),
+        name_of(findings.load),
         findings.target.title(),
         findings.text()
     );

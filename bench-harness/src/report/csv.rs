@@ -13,7 +13,7 @@ use crate::groups::findings;
 use crate::machine::HostFacts;
 use crate::quantity::{DETAILS, QUANTITIES};
 use crate::queue;
-use crate::result::{ClusterFacts, TargetFacts};
+use crate::result::{ClusterFacts, TargetFacts, name_of};
 use crate::suite::findings::Findings as Suite;
 use crate::suite::{folder, sample};
 use crate::sweep::findings::{METRICS, Sample};
@@ -82,7 +82,7 @@ fn of_run(run: &Run) -> Vec<Cell> {
 fn of_conditions(conditions: &Conditions, caveats: &[Caveat]) -> Vec<Cell> {
     vec![
         (FIRST_TRAILING, quoted(&conditions.describe_keys())),
-        ("partitioner", conditions.partitioner_name().to_owned()),
+        ("partitioner", name_of(conditions.partitioner)),
         ("records_per_batch", figure(conditions.records_per_batch.as_ref().map(|it| it.median))),
         ("replicas", figure(conditions.replicas.map(f64::from))),
         ("brokers", figure(conditions.brokers.map(f64::from))),
@@ -105,7 +105,7 @@ fn of_fixed_load(records_per_batch: Option<f64>, cluster: Option<ClusterFacts>) 
 fn of_groups(groups: &GroupsRun) -> Vec<Cell> {
     let found = &groups.found;
     let source = (groups.file.as_str(), groups.began_ms, Some(&groups.facts));
-    let mut cells = head(source, &format!("groups-{}", found.load.name()), &found.target, &groups.validity);
+    let mut cells = head(source, &format!("groups-{}", name_of(found.load)), &found.target, &groups.validity);
     cells.extend(OF_GROUPS.iter().map(|(name, of)| (*name, of(groups))));
     let median = |of: fn(&findings::GroupsResult) -> Vec<f64>| Figure::of(of(found)).map(|it| it.median);
     cells.extend(findings::QUANTITIES.iter().map(|it| (it.column, figure(median(it.of)))));
@@ -143,7 +143,7 @@ fn of_sweep(SweepChapter { machine, findings, .. }: &SweepChapter) -> Vec<Vec<Ce
         let mut cells = vec![
             ("file", quoted(sample.file.as_deref().unwrap_or_default())),
             ("machine", quoted(&machine.title())),
-            ("workload", quoted(&format!("{}, {}", findings.workload.name, sample.pace.name()))),
+            ("workload", quoted(&format!("{}, {}", findings.workload.name, name_of(sample.pace)))),
             ("target", quoted(&sample.target)),
             ("standing", validity.to_owned()),
             ("why", quoted(sample.trouble.as_deref().unwrap_or_default())),

@@ -9,6 +9,7 @@ use super::table::{Column, Row, Table};
 use crate::conditions::{fixed, fsync_warning};
 use crate::figure::Figure;
 use crate::groups::findings::{GroupsResult, QUANTITIES};
+use crate::result::name_of;
 
 /// All runs of one `groups` load, on one or more brokers.
 pub(super) struct GroupsLoad<'m> {
@@ -38,7 +39,7 @@ pub(super) fn of(machine: &Machine) -> Vec<GroupsLoad<'_>> {
 
 impl GroupsLoad<'_> {
     pub(super) fn title(&self) -> String {
-        format!("Groups without records: {}", self.runs[0].found.load.name())
+        format!("Groups without records: {}", name_of(self.runs[0].found.load))
     }
 
     pub(super) fn description(&self) -> String {

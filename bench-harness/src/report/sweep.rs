@@ -14,7 +14,7 @@ use crate::figure::Figure;
 use crate::heading;
 use crate::machine::HostFacts;
 use crate::number;
-use crate::result::TargetFacts;
+use crate::result::{TargetFacts, name_of};
 use crate::sweep::findings::{
     ACKED, BARE_DISK, BUSY, CPU, Dimension, Findings, MEMORY, Metric, P50, P99, Pace, Point,
 };
@@ -120,7 +120,7 @@ impl Chapter for SweepChapter {
             warnings.extend(places.map(|places| format!("{} Affected: {places}.", limitation.warning)));
         }
         for it in findings.samples.iter().filter(|sample| sample.measurement.is_none()) {
-            let run = format!("{}, {}, {}, round {}", it.target, it.count, it.pace.name(), it.round);
+            let run = format!("{}, {}, {}, round {}", it.target, it.count, name_of(it.pace), it.round);
             let why = caveat::marked(it.trouble.as_deref().unwrap_or("no result"), &it.caveats);
             warnings.push(format!("Not counted: {run}: {why}"));
         }
@@ -296,7 +296,7 @@ impl SweepChapter {
     fn conditions_table(&self) -> Table {
         let rows = self.findings.points().filter_map(|point| {
             let cells =
-                [point.pace.name().into(), point.conditions()?.to_string(), caveat::list(&point.caveats())];
+                [name_of(point.pace), point.conditions()?.to_string(), caveat::list(&point.caveats())];
             Some(self.row(&point, cells.map(Some)))
         });
         let caption = "The conditions of the counted runs. A figure with a caveat yields no ratio.";

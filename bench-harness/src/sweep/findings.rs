@@ -164,13 +164,6 @@ impl Pace {
     pub(super) fn of(rate: Option<f64>) -> Self {
         if rate.is_some() { Self::Paced } else { Self::Peak }
     }
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Paced => "paced",
-            Self::Peak => "peak",
-        }
-    }
 }
 
 impl Findings {

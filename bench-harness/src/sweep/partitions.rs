@@ -9,6 +9,7 @@ use super::findings::{ACKED, CPU, Count, Dimension, Findings, Measurement, P50, 
 use crate::client::admin::CREATE_PARTITIONS_MAX;
 use crate::failure::Failure;
 use crate::raw::floor::{self, Appends};
+use crate::result::name_of;
 use crate::session::Session;
 use crate::target::{Target, same_limits};
 use crate::trial::Options;
@@ -153,7 +154,7 @@ pub(super) fn summary(findings: &Findings) -> String {
     );
     let mut notes = String::new();
     for point in findings.points() {
-        let (target, pace, runs) = (point.target, point.pace.name(), point.run_counts());
+        let (target, pace, runs) = (point.target, name_of(point.pace), point.run_counts());
         let count = number::integer(point.count.value().into());
         let [acked, p50, p99, cpu] =
             [(ACKED, 1.0), (P50, 1e3), (P99, 1e3), (CPU, 1.0)].map(|(metric, unit)| {

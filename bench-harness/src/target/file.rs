@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::Limits;
 use crate::failure::Failure;
+use crate::result::name_of;
 use crate::toml_file;
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -195,22 +196,14 @@ impl TargetFile {
         match value {
             Some(value) => Ok(value),
             None if !is_used => Ok(""),
-            None => Err(format!("[durability] has no entry for fsync = \"{}\"", fsync.name())),
+            None => Err(format!("[durability] has no entry for fsync = \"{}\"", name_of(fsync))),
         }
     }
 }
 
 impl Fsync {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::EveryAck => "every-ack",
-            Self::Os => "os",
-            Self::Unknown => "unknown",
-        }
-    }
-
     pub(crate) fn parse(name: &str) -> Option<Self> {
-        [Self::EveryAck, Self::Os, Self::Unknown].into_iter().find(|fsync| fsync.name() == name)
+        [Self::EveryAck, Self::Os, Self::Unknown].into_iter().find(|fsync| name_of(fsync) == name)
     }
 }
 

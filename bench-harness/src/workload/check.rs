@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Arrivals, Burst, KEYS_MAX, Keys, Workload};
 use crate::payload::HEAD_BYTES;
+use crate::result::name_of;
 
 /// An invalid value in a workload.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -127,12 +128,7 @@ impl Workload {
     fn check_arrivals(&self, violations: &mut Violations) {
         let produce = &self.produce;
         let has_schedule = matches!(produce.arrivals, Arrivals::Fixed | Arrivals::Poisson);
-        let name = match produce.arrivals {
-            Arrivals::Fixed => "fixed",
-            Arrivals::Poisson => "poisson",
-            Arrivals::Closed => "closed",
-            Arrivals::Max => "max",
-        };
+        let name = name_of(produce.arrivals);
         match produce.rate {
             None => violations.require(!has_schedule, &["produce", "rate"], || {
                 format!("arrivals = \"{name}\" requires `rate`, in records per second")
