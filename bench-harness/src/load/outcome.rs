@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::plan::Plan;
 use super::reader::ReaderReport;
 use super::sender::SenderReport;
-use super::tally::{Counts, Interval, WindowCounts};
+use super::tally::{Counts, Interval, Side, WindowCounts};
 use super::{Client, Options};
 use crate::accounts::{PartitionFaults, RecordSet};
 use crate::clock::{self, CpuTime, NS_PER_MS};
@@ -243,16 +243,8 @@ fn validate(plan: &Plan, run: &Measurements, faults: Vec<String>) -> Outcome {
 fn generator_faults(total: &Interval, overrun_s: u64, all_s: u64) -> Vec<String> {
     let Interval { ack, end_to_end, lag, reading_lag, .. } = total;
     let faults = [
-        fell_behind(lag, ack).map(|(own, details)| match own {
-            LagKind::P99 => {
-                format!("the load generator fell behind its schedule: {details} for acknowledgements")
-            }
-            LagKind::Max => format!("the load generator stalled for {details}"),
-        }),
-        fell_behind(reading_lag, end_to_end).map(|(own, details)| match own {
-            LagKind::P99 => format!("the load generator fell behind in reading: {details} end to end"),
-            LagKind::Max => format!("the load generator stopped reading for {details}"),
-        }),
+        fell_behind(Side::Sender, lag, ack),
+        fell_behind(Side::Reader, reading_lag, end_to_end),
         (overrun_s * LAG_SHARE_DIVISOR > all_s).then(|| {
             format!("the load generator's readers were saturated in {overrun_s} of {all_s} seconds")
         }),
@@ -260,31 +252,24 @@ fn generator_faults(total: &Interval, overrun_s: u64, all_s: u64) -> Vec<String>
     faults.into_iter().flatten().collect()
 }
 
-/// Which statistic of the generator's lag is too high.
-enum LagKind {
-    P99,
-    Max,
-}
-
 /// Checks whether the generator's lag is large enough to distort `latency`, and describes it if so.
-fn fell_behind(lag: &Histogram, latency: &Histogram) -> Option<(LagKind, String)> {
+fn fell_behind(side: Side, lag: &Histogram, latency: &Histogram) -> Option<String> {
+    let (behind, until, stalled) = match side {
+        Side::Sender => ("fell behind its schedule", "for acknowledgements", "stalled"),
+        Side::Reader => ("fell behind in reading", "end to end", "stopped reading"),
+    };
     let (lag_p99, latency_p99) = (lag.value_at_quantile(0.99), latency.value_at_quantile(0.99));
     let duration = |ns: u64| clock::format_duration(ns as i64);
     if lag_p99 > LAG_P99_MAX_NS && lag_p99 > latency_p99 / LAG_SHARE_DIVISOR {
-        let compared = format!(
-            "its p99 lag is {}, against a p99 latency of {}",
-            duration(lag_p99),
-            duration(latency_p99)
-        );
-        return Some((LagKind::P99, compared));
+        let [lag, latency] = [lag_p99, latency_p99].map(duration);
+        return Some(format!(
+            "the load generator {behind}: its p99 lag is {lag}, against a p99 latency of {latency} {until}"
+        ));
     }
     let is_worst = lag.max() > LAG_MAX_NS && lag.max() > latency.max() / 2;
-    is_worst.then(|| {
-        (
-            LagKind::Max,
-            format!("{}, against a maximum latency of {}", duration(lag.max()), duration(latency.max())),
-        )
-    })
+    let [lag, latency] = [lag.max(), latency.max()].map(duration);
+    is_worst
+        .then(|| format!("the load generator {stalled} for {lag}, against a maximum latency of {latency}"))
 }
 
 #[cfg(test)]
@@ -301,6 +286,7 @@ mod tests {
 
     #[test]
     fn generator_lag_invalidates_the_run() {
+        let fell_behind = |lag: &Histogram, latency: &Histogram| fell_behind(Side::Sender, lag, latency);
         assert!(fell_behind(&of(&[(0, 1_000)]), &of(&[(1, 1_000)])).is_none());
         assert!(fell_behind(&of(&[(5, 1_000)]), &of(&[(6, 1_000)])).is_some());
         // The generator lags, but the broker's latency dominates.
