@@ -18,7 +18,7 @@ mod faults;
 mod statement;
 
 /// A set of sequence numbers, stored as ranges that neither overlap nor touch.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SequenceSet {
     /// Half-open ranges, in ascending order.
     spans: Vec<(u64, u64)>,
@@ -117,12 +117,6 @@ impl fmt::Display for SequenceSet {
         } else {
             Ok(())
         }
-    }
-}
-
-impl fmt::Debug for SequenceSet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "[{self}]")
     }
 }
 

@@ -27,18 +27,10 @@ pub(crate) fn with_noun(count: u32, noun: &str) -> String {
 }
 
 fn grouped(text: &str) -> String {
-    let (integer_part, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let mut grouped = String::new();
-    let digits = integer_part.trim_start_matches('-');
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            grouped.push(',');
-        }
-        grouped.push(digit);
-    }
-    let sign = if integer_part.starts_with('-') { "-" } else { "" };
-    let point = if fraction.is_empty() { "" } else { "." };
-    format!("{sign}{grouped}{point}{fraction}")
+    let (sign, rest) = text.split_at(usize::from(text.starts_with('-')));
+    let (digits, fraction) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
+    let groups = Vec::from_iter(digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy));
+    format!("{sign}{}{fraction}", groups.join(","))
 }
 
 /// Formats microseconds in a suitable unit, for plot axes.

@@ -181,7 +181,7 @@ impl Report {
                 None => skipped.push(format!("{}: the report has no runs from this host", recovery.file)),
             }
         }
-        Self { machines, skipped, numbered: origins.into_notes() }
+        Self { machines, skipped, numbered: origins.notes }
     }
 
     fn groups(&self) -> impl Iterator<Item = &GroupsRun> {
@@ -221,15 +221,8 @@ pub(crate) fn file_name(path: &str) -> &str {
 }
 
 fn expand_directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
-    let mut files = Vec::new();
-    for path in paths {
-        if path.is_dir() {
-            files.extend(json_files_in(path)?);
-        } else {
-            files.push(path.clone());
-        }
-    }
-    Ok(files)
+    let expand = |path: &PathBuf| if path.is_dir() { json_files_in(path) } else { Ok(vec![path.clone()]) };
+    Ok(paths.iter().map(expand).collect::<Result<Vec<_>, _>>()?.concat())
 }
 
 fn json_files_in(directory: &Path) -> Result<Vec<PathBuf>, Failure> {

@@ -15,7 +15,8 @@ use crate::result::{ClusterFacts, Limit, TargetFacts};
 pub(super) struct Origins {
     runs: Vec<(Run, (Origin, Option<ClusterFacts>))>,
     groups: Vec<(GroupsRun, Origin)>,
-    notes: Vec<String>,
+    /// Each numbered name, with its first file.
+    pub(super) notes: Vec<String>,
 }
 
 #[derive(PartialEq)]
@@ -51,11 +52,6 @@ impl Origins {
         let (index, is_new) = register(&mut self.groups, &run, origin, collides);
         self.rename(&mut run.found.target, index, is_new.then_some(path));
         run
-    }
-
-    /// Each numbered name, with its first file.
-    pub(super) fn into_notes(self) -> Vec<String> {
-        self.notes
     }
 
     fn rename(&mut self, target: &mut TargetFacts, index: usize, first_path: Option<&str>) {

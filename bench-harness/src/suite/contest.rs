@@ -118,8 +118,8 @@ impl<'r> Contest<'r> {
         let mut extras = Vec::new();
         let name = format!("runs/{:03}-{}-{}", findings.samples.len() + 1, slot.case, target.label);
         let load: &mut LoadFn<'_> = &mut |workload, broker, stop, observer| {
-            let mut watch = StorageWatch::new(observer, stop, workload, disk_bytes, has_write_back)
-                .with_stalls_of(broker.directory());
+            let mut watch =
+                StorageWatch::new(observer, stop, workload, disk_bytes, has_write_back, broker.directory());
             let (mut result, commits) = run_case(case, self.load, workload, broker, stop, &mut watch)?;
             extras.extend(
                 commits.iter().flat_map(|it| [("commit_p50_us", it.p50_us), ("commit_p99_us", it.p99_us)]),

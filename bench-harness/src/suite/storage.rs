@@ -39,6 +39,7 @@ impl<'o> StorageWatch<'o> {
         workload: &'o Workload,
         disk_bytes: u64,
         is_local: bool,
+        directory: Option<&'o Path>,
     ) -> Self {
         Self {
             inner,
@@ -49,14 +50,10 @@ impl<'o> StorageWatch<'o> {
             // The stored size of a compressed record is unknown.
             measures_write_back: is_local && workload.produce.codec == "none",
             write_back: None,
-            directory: None,
+            directory,
             stalls: None,
             longest_stall: None,
         }
-    }
-
-    pub(super) fn with_stalls_of(self, directory: Option<&'o Path>) -> Self {
-        Self { directory, ..self }
     }
 
     /// Turns a faultless run that was stopped for lack of space into a shorter one. Returns the bytes per

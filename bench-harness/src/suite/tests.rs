@@ -297,7 +297,7 @@ fn a_run_at_capacity_ends_before_it_exceeds_the_disk_budget() {
     (step.workload.warm_up_s, step.workload.duration_s) = (1.0, 3.0);
     for (lost, is_valid) in [(0, true), (1, false)] {
         let (stop, mut quiet) = (Stop::default(), Quiet);
-        let mut watch = StorageWatch::new(&mut quiet, &stop, &step.workload, 3_500 * 1024, false);
+        let mut watch = StorageWatch::new(&mut quiet, &stop, &step.workload, 3_500 * 1024, false, None);
         let stopped = [0.0, 1.0].map(|at_s| {
             watch.second(&Second { at_s, acked: 1_000, ..Second::default() });
             stop.is_set()

@@ -101,7 +101,8 @@ pub(crate) fn spawn_under(
     let guard = OPEN_FILES_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     let files = getrlimit(Resource::Nofile);
     if let Some(requested) = limits.open_files {
-        let how = set_open_files(requested, files).map(|()| "RLIMIT_NOFILE".to_owned());
+        let limit = Rlimit { current: Some(requested), ..files };
+        let how = setrlimit(Resource::Nofile, limit).ok().map(|()| "RLIMIT_NOFILE".to_owned());
         applied.limits.push(Limit {
             of: "open-files".into(),
             requested: requested.to_string(),
@@ -139,10 +140,6 @@ fn set_cpus(cpus: &[usize]) -> Option<()> {
     // The kernel silently ignores CPUs that do not exist.
     let kept = sched_getaffinity(None).ok()?;
     cpus.iter().all(|cpu| kept.is_set(*cpu)).then_some(())
-}
-
-fn set_open_files(requested: u64, now: Rlimit) -> Option<()> {
-    setrlimit(Resource::Nofile, Rlimit { current: Some(requested), maximum: now.maximum }).ok()
 }
 
 fn limit_memory(pid: u32, bytes: u64, applied: &mut Applied) -> Option<String> {
