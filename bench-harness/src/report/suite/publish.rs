@@ -65,16 +65,13 @@ pub(super) fn pages(root: &Path) -> Result<Vec<(PathBuf, String)>, Failure> {
     let published = read(&results)?;
     let [one, three] = &published.suites;
     let defaults = with_cases(one, |case| case.fsync.is_none() && case.transaction_records.is_none());
-    let mut blocks = vec![
+    let blocks = [
         ("setup", setup(one)),
         ("one-broker", introduction(one) + &summary(&defaults)),
         ("three-brokers", introduction(three) + &summary(three)),
         ("failover", failover(&published).markdown()),
+        ("more", further_sections(one)),
     ];
-    // Results from before `--published` lack these cases, and the page has their tables in this block's place.
-    if defaults.plan != one.plan {
-        blocks.push(("more", further_sections(one)));
-    }
     let report = format!(
         "# The suite's results\n\n{}\n{CPU_SCOPE}\n\n## One broker\n\n{}\n## Three brokers\n\n{}",
         setup(one),

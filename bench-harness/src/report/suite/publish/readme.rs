@@ -9,9 +9,8 @@ use crate::suite::plan::Case;
 use crate::{caveat, number};
 
 /// The table's rows, by case.
-const ROWS: [(&str, &str); 5] = [
+const ROWS: [(&str, &str); 4] = [
     ("keyless", "Defaults"),
-    ("keyed", "Defaults, keys"),
     ("no-linger", "Defaults, no linger"),
     ("both-fsync", "Both fsync, no linger"),
     ("no-fsync", "Neither fsyncs, no linger"),
@@ -28,10 +27,8 @@ const WORDS: &[(&str, &str)] = &[
     ("no-linger", "no linger"),
     ("both-fsync", "both fsyncing"),
     ("no-fsync", "neither fsyncing"),
-    ("keyed", "keys"),
     ("lone-record", "one record at a time"),
     ("large", "large records"),
-    ("retention", "short retention"),
     ("ack p50", "Median latency"),
     ("ack p99", "p99 latency"),
     ("commit p50", "Median time to commit"),
@@ -40,7 +37,6 @@ const WORDS: &[(&str, &str)] = &[
     ("broker CPU", "CPU time"),
     ("written to disk", "Bytes written to the device"),
     ("capacity", "Peak throughput"),
-    ("highest rate with p99 ≤ 50 ms", "Throughput with a p99 within 50 ms"),
 ];
 
 pub(in crate::report::suite) fn block(published: &Published) -> String {
@@ -48,12 +44,10 @@ pub(in crate::report::suite) fn block(published: &Published) -> String {
         "dist" => String::new(),
         other => format!("**Millstream's build was `{other}`, not `dist`.**\n\n"),
     };
-    let has_caching = published.suites[0].plan.cases.iter().any(|case| case.name() == "no-fsync");
-    let risk = if has_caching { CACHING_RISK } else { "" };
     let [ours, theirs] =
         published.freezes_s().map(|pauses| pauses.map_or(f64::NAN, |it| it.median)).map(number::plain);
     format!(
-        "{warning}![Latency of both brokers against throughput]({RESULTS}/latency.svg)\n\n{}{risk}\
+        "{warning}![Latency of both brokers against throughput]({RESULTS}/latency.svg)\n\n{}{CACHING_RISK}\
          When one of three nodes freezes, writes pause for {ours} s with Millstream and for {theirs} s with Kafka.\n\n{}{}",
         table(&published.suites).markdown(),
         omissions(&published.suites),
