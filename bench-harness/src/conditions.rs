@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::figure::Figure;
 use crate::number;
-use crate::result::{ClusterFacts, RunResult, TargetFacts, name_of};
+use crate::result::{ClusterFacts, RunResult, TargetFacts};
+use crate::variant::name_of;
 use crate::workload::{Keys, Partitioner, Workload};
 
 pub(crate) mod fixed;

@@ -25,8 +25,9 @@ use crate::cost::CPU_SCOPE;
 use crate::failure::Failure;
 use crate::load::Observer;
 use crate::number;
-use crate::result::{ClusterFacts, CostSource, TargetFacts, name_of};
+use crate::result::{ClusterFacts, CostSource, TargetFacts};
 use crate::stop;
+use crate::variant::name_of;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:

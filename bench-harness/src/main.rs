@@ -48,6 +48,7 @@ mod target;
 mod toml_file;
 mod transactions;
 mod trial;
+mod variant;
 mod workload;
 
 use std::process::ExitCode;

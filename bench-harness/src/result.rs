@@ -14,12 +14,6 @@ mod target;
 /// The version of a run's JSON file, whose field names include their units. `report` rejects any other.
 pub(crate) const FORMAT: u32 = 1;
 
-/// The name that files give a variant without fields, so that messages and tables call it the same.
-pub(crate) fn name_of(variant: impl Serialize) -> String {
-    let name = serde_json::to_value(variant).and_then(serde_json::from_value);
-    name.expect("a variant without fields is written as a string")
-}
-
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RunResult {
     pub(crate) format: u32,

@@ -5,10 +5,10 @@ use std::thread;
 use std::time::Duration;
 
 use crate::failure::Failure;
-use crate::result::name_of;
 use crate::session::SessionArgs;
 use crate::stop;
 use crate::target::{RunningBroker, Target};
+use crate::variant::name_of;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -9,11 +9,11 @@ use self::findings::{BARE_DISK, Count, Findings, Pace, Sample};
 use self::placement::Placement;
 use crate::failure::Failure;
 use crate::heading::FileHeader;
-use crate::result::name_of;
 use crate::runner::{self, Turn};
 use crate::session::Session;
 use crate::target::{Target, run_on_cpus};
 use crate::trial::{LoadFn, Options, Trial, generator};
+use crate::variant::name_of;
 use crate::workload::{Keys, Partitioner, Workload};
 
 pub(crate) mod cores;

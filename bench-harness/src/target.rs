@@ -14,7 +14,8 @@ use crate::client::security::Security;
 use crate::cost::MetricsUrl;
 use crate::failure::Failure;
 use crate::number::seconds;
-use crate::result::{TargetFacts, name_of};
+use crate::result::TargetFacts;
+use crate::variant::name_of;
 
 pub(crate) mod directory;
 mod executable;

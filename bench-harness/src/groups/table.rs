@@ -6,7 +6,7 @@ use super::findings::{GroupsResult, QUANTITIES};
 use crate::cost::CPU_SCOPE;
 use crate::figure::Figure;
 use crate::number;
-use crate::result::name_of;
+use crate::variant::name_of;
 
 pub(super) fn markdown(findings: &GroupsResult) -> String {
     let mut text = format!(

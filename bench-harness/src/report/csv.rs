@@ -13,10 +13,11 @@ use crate::groups::findings;
 use crate::machine::HostFacts;
 use crate::quantity::{DETAILS, QUANTITIES};
 use crate::queue;
-use crate::result::{ClusterFacts, TargetFacts, name_of};
+use crate::result::{ClusterFacts, TargetFacts};
 use crate::suite::findings::Findings as Suite;
 use crate::suite::{folder, sample};
 use crate::sweep::findings::{METRICS, Sample};
+use crate::variant::name_of;
 
 /// A column name and its formatted value.
 type Cell = (&'static str, String);

@@ -9,7 +9,7 @@ use super::table::{Column, Row, Table};
 use crate::conditions::{fixed, fsync_warning};
 use crate::figure::Figure;
 use crate::groups::findings::{GroupsResult, QUANTITIES};
-use crate::result::name_of;
+use crate::variant::name_of;
 
 /// All runs of one `groups` load, on one or more brokers.
 pub(super) struct GroupsLoad<'m> {

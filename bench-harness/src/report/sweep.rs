@@ -14,11 +14,12 @@ use crate::figure::Figure;
 use crate::heading;
 use crate::machine::HostFacts;
 use crate::number;
-use crate::result::{TargetFacts, name_of};
+use crate::result::TargetFacts;
 use crate::sweep::findings::{
     ACKED, BARE_DISK, BUSY, CPU, Dimension, Findings, MEMORY, Metric, P50, P99, Pace, Point,
 };
 use crate::sweep::placement::Placement;
+use crate::variant::name_of;
 
 /// Each column's heading, display unit, divisor and metric.
 const COLUMNS: &[(&str, &str, f64, Metric)] = &[

@@ -9,10 +9,10 @@ use super::findings::{ACKED, CPU, Count, Dimension, Findings, Measurement, P50, 
 use crate::client::admin::CREATE_PARTITIONS_MAX;
 use crate::failure::Failure;
 use crate::raw::floor::{self, Appends};
-use crate::result::name_of;
 use crate::session::Session;
 use crate::target::{Target, same_limits};
 use crate::trial::Options;
+use crate::variant::name_of;
 use crate::workload::{Arrivals, Workload};
 use crate::{number, stop};
 

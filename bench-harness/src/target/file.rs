@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::Limits;
 use crate::failure::Failure;
-use crate::result::name_of;
 use crate::toml_file;
+use crate::variant::name_of;
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]

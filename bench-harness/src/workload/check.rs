@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Arrivals, Burst, KEYS_MAX, Keys, Workload};
 use crate::payload::HEAD_BYTES;
-use crate::result::name_of;
+use crate::variant::name_of;
 
 /// An invalid value in a workload.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
