@@ -128,7 +128,7 @@ measure_transactions() { measure_one_broker --only transactions; }
 measure_durable() { measure_one_broker --only both-fsync,no-fsync; }
 measure_disk() { measure_one_broker --only keyless; }
 
-# On two CPUs, Kafka's three nodes are saturated by 500 small requests a second. So the load has linger, and a fifth of the
+# On two slow CPUs, 500 small requests a second saturate Kafka's three nodes. So the load has linger, and a fifth of the
 # suite's rate. The suite's limit of 40% of the capacity would not suffice, because batches are full at the peak.
 measure_three_brokers() {
   use_clusters && suite --target "$millstream" --target "$kafka,run-in=$CLUSTER_RUN_IN" \
