@@ -206,8 +206,9 @@ impl Case {
             .filter(|_| self.is_lasting && self.failures.failed(host().now_ns()).is_some())
         {
             let partition = format_args!("{}-{}", it.topic, it.partition);
-            let first_offset = (it.first_offset >= 0).then_some(it.first_offset);
-            tracing::error!(%partition, file = it.file, first_offset, "the damage is not repaired: {obstacle}");
+            let (first_offset, last_offset) =
+                (it.first_offset >= 0).then_some((it.first_offset, it.last_offset)).unzip();
+            tracing::error!(%partition, file = it.file, first_offset, last_offset, "the damage is not repaired: {obstacle}");
         }
     }
 }

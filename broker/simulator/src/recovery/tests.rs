@@ -1,5 +1,7 @@
 //! Sequences that the seeds reach rarely, and limits on time and space that their oracle does not check.
 
+use std::ops::RangeInclusive;
+
 use protocol::error_code::ErrorCode;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, MovePartitionToCoreResponse};
 use protocol::records::batch::BatchHeader;
@@ -280,4 +282,33 @@ fn a_log_moves_to_another_disk_only_with_its_start_offset_saved() {
     assert_eq!(move_and_delete(&mut run), (false, refused));
     disks[from].heal();
     assert_eq!(move_and_delete(&mut run), (true, Some(Ok(3))));
+}
+
+/// The offsets in the first line about `damage` that a lone broker cannot repair.
+fn unrepaired_offsets(damage: fn(&MemoryDisk)) -> Option<RangeInclusive<i64>> {
+    let errors = ErrorLog::default();
+    errors.clone().capture(false, || {
+        let mut run = Script::new(1, &["scrub_period_ms=3000"]);
+        run.start(1);
+        run.create(1, &[]);
+        run.fill(1, 5, 1000);
+        assert!(run.node.stop(STOP_TIMEOUT));
+        run.start(1);
+        damage(&run.node.disk);
+        run.wait(60);
+    });
+    let lines = errors.take("alpha-0");
+    let line = lines.iter().find(|it| it.text.contains("the damage is not repaired"));
+    line.unwrap_or_else(|| panic!("{lines:?}")).lost.clone()
+}
+
+#[test]
+fn unrepaired_damage_is_logged_with_only_the_damaged_offsets() {
+    let third_batch = |disk: &MemoryDisk| disk.flip_bit("alpha-0/00000000000000000000.log", 2500, 0);
+    let file_without_records = |disk: &MemoryDisk| {
+        disk.flip_bit("alpha-0/partition.metadata", 0, 1);
+        disk.fail(Fault::on(Operation::Write).path("alpha-0").errno(ENOSPC).sticky());
+    };
+    assert_eq!(unrepaired_offsets(third_batch), Some(2..=2));
+    assert_eq!(unrepaired_offsets(file_without_records), None);
 }
