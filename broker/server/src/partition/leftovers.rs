@@ -78,8 +78,10 @@ pub(crate) async fn rename_deleted(
 ) -> Result<Option<Removal>, Error> {
     match owner(&**disk, dir).await {
         Ok(owner) if owner == Some(dir.topic_id) => {}
-        // It would keep a new topic of that name offline.
-        Err(Error::Corrupt { .. }) => return set_aside(&**disk, dir, "unreadable").await.map(|()| None),
+        // It would keep the next log of that name offline.
+        Err(error) if error.damaged_file().is_some() => {
+            return set_aside(&**disk, dir, "unreadable").await.map(|()| None);
+        }
         other => return other.map(|_| None),
     }
     let aside = suffixed_dir_name(&dir.topic, dir.partition, PartitionDirState::Deleted, id);

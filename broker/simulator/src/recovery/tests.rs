@@ -8,7 +8,7 @@ use protocol::records::batch::BatchHeader;
 use server::simulated::data_dir_path;
 use storage::commit_log::parse_file_name;
 use storage::disk::Disk;
-use storage::disk::memory::{ENOSPC, Fault, Operation};
+use storage::disk::memory::{Damage, ENOSPC, Fault, Operation};
 use storage::format::{CLEAN_SHUTDOWN, CLEANER_OFFSETS, LOG_START};
 use test_support::seeds::seeds;
 
@@ -109,6 +109,23 @@ fn a_new_topic_takes_no_record_while_the_cleaner_checkpoint_of_its_predecessor_e
         run.fill(1, 1, 10);
         run.node.crash(Crash::PowerLoss);
         assert!(!has_line(&run), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_deleted_topic_with_a_damaged_topic_id_does_not_block_its_name() {
+    for damage in [Damage::ZeroedSector(0), Damage::UnreadableSector(0)] {
+        let mut run = Script::new(1, &[]);
+        run.start(1);
+        run.create(1, &[]);
+        run.fill(1, 3, 10);
+        run.node.crash(Crash::Killed);
+        run.node.disk.damage("alpha-0/partition.metadata", damage);
+        run.start(1);
+        assert!(!run.append(0, 10), "{damage:?}");
+        workload::delete_topic(&mut run.session, &mut run.model, TOPIC);
+        run.create(1, &[]);
+        assert_eq!(run.try_append(0, 10), Some(Ok(0)), "{damage:?}");
     }
 }
 

@@ -231,6 +231,18 @@ fn the_old_log_is_kept_until_its_replacement_is_in_sync() {
 
 #[test]
 #[ignore = "slow"]
+fn a_replica_without_segments_or_a_readable_topic_id_is_fetched_again() {
+    let mut run = three_segments(false);
+    run.nodes[1].crash(Crash::Killed);
+    remove_catalogues(&run, 1);
+    let files = run.nodes[1].disk.paths().into_iter().filter(|it| it.starts_with("orders-0/0"));
+    files.for_each(|path| remove_file(&run, 1, &path));
+    run.nodes[1].disk.damage("orders-0/partition.metadata", Damage::UnreadableSector(0));
+    assert_healed(&mut run);
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_old_log_is_deleted_with_its_topic() {
     for is_down in [false, true] {
         let (mut run, _) = stuck_repair();
