@@ -70,7 +70,7 @@ pub(super) async fn remove(mut removal: Removal) {
 }
 
 /// Durably renames a deleted topic's partition directory, if it exists and has this topic id. Returns the
-/// removal that remains to be run.
+/// removal that remains to be run. A directory whose topic id is damaged becomes a stray instead.
 pub(crate) async fn rename_deleted(
     disk: &Rc<dyn Disk>,
     dir: &LogIdentity,
@@ -80,7 +80,7 @@ pub(crate) async fn rename_deleted(
         Ok(owner) if owner == Some(dir.topic_id) => {}
         // It would keep the next log of that name offline.
         Err(error) if error.damaged_file().is_some() => {
-            return set_aside(&**disk, dir, "unreadable").await.map(|()| None);
+            return set_aside(&**disk, dir, &format!("unreadable: {error}")).await.map(|()| None);
         }
         other => return other.map(|_| None),
     }

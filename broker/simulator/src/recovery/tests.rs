@@ -126,6 +126,8 @@ fn a_deleted_topic_with_a_damaged_topic_id_does_not_block_its_name() {
         workload::delete_topic(&mut run.session, &mut run.model, TOPIC);
         run.create(1, &[]);
         assert_eq!(run.try_append(0, 10), Some(Ok(0)), "{damage:?}");
+        let is_kept = |path: &String| path.ends_with("-stray/00000000000000000000.log");
+        assert!(run.node.disk.paths().iter().any(is_kept), "{damage:?}");
     }
 }
 

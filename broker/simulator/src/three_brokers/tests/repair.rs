@@ -239,6 +239,7 @@ fn a_replica_without_segments_or_a_readable_topic_id_is_fetched_again() {
     files.for_each(|path| remove_file(&run, 1, &path));
     run.nodes[1].disk.damage("orders-0/partition.metadata", Damage::UnreadableSector(0));
     assert_healed(&mut run);
+    assert!(run.nodes[1].disk.paths().iter().any(|it| it.ends_with("-stray/partition.metadata")));
 }
 
 #[test]
