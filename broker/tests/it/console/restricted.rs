@@ -71,7 +71,7 @@ fn a_user_sees_and_changes_only_what_the_acls_allow() {
     ] {
         bob.fails(method, path, &body, 403, "_authorization_failed");
     }
-    assert!(denials() > before);
+    wait_until(TIMEOUT, "a denial is logged", || denials() > before);
     member.leave();
     wait_until(TIMEOUT, "the member has left", || bob.json("/v1/group?id=shared")["member_count"] == 0);
     bob.fails(
