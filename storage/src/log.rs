@@ -272,7 +272,8 @@ impl Log {
     }
 
     /// Whether no segment file was replaced since [`Self::swap_count`] returned `swaps`.
-    fn is_unswapped(&self, swaps: u64) -> bool {
+    #[doc(hidden)]
+    pub fn is_unswapped(&self, swaps: u64) -> bool {
         self.swap_count() == swaps && !self.is_running(Activity::Swap)
     }
 

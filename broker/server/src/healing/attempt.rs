@@ -41,6 +41,8 @@ pub(super) struct Diagnosis {
 pub(super) enum Obstacle {
     #[error("the log is busy")]
     Busy,
+    #[error("the log has failed, and stays unchanged until the broker is started again")]
+    Fenced,
     #[error("no other replica has these records intact; start any that are down")]
     Unavailable,
     #[error("the other replicas have compacted these records differently, and none is in sync to take over")]
@@ -79,6 +81,10 @@ impl Healer {
         let history = &partition.history;
         if history.is_awaiting_repair() || history.is_truncating() || partition.log_dir().health.hangs() {
             return Verdict::Blocked(None, Obstacle::Busy);
+        }
+        if partition.has_failed() {
+            let has_dir_failed = partition.log_dir().probe_failed().await;
+            return if has_dir_failed { Verdict::Intact } else { Verdict::Blocked(None, Obstacle::Fenced) };
         }
         let (layout, version) = (partition.layout_of(&log), partition.files_version());
         Attempt { healer: self, partition, log, layout, version }.run(base_offset, known).await
@@ -227,10 +233,13 @@ impl Attempt<'_> {
         Ok(Verdict::Repaired(findings))
     }
 
-    /// Whether what was read since the layout was taken may not describe the log.
+    /// Whether what was read since the layout was taken may not describe the log. A log that has failed may have
+    /// stopped in the middle of a swap, which its next recovery completes.
     fn has_changed(&self, base_offset: i64) -> bool {
         let is_deleted = self.log.layout().segment(base_offset).is_none();
         self.partition.files_version() != self.version
+            || !self.log.is_unswapped(self.version.swaps)
+            || self.partition.has_failed()
             || is_deleted
             || self.partition.is_log_replaced(&self.log)
     }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, MovePartitionToCoreResponse};
 use protocol::records::batch::BatchHeader;
-use server::simulated::data_dir_path;
+use server::simulated::{data_dir_path, scrub_status};
 use storage::commit_log::parse_file_name;
 use storage::disk::Disk;
 use storage::disk::memory::{Damage, ENOSPC, Fault, Operation};
@@ -330,4 +330,30 @@ fn unrepaired_damage_is_logged_with_only_the_damaged_offsets() {
     };
     assert_eq!(unrepaired_offsets(third_batch), Some(2..=2));
     assert_eq!(unrepaired_offsets(file_without_records), None);
+}
+
+#[test]
+fn a_swap_that_is_slow_or_has_failed_yields_no_finding() {
+    for fails in [false, true] {
+        let cleaner = ["log.cleaner.backoff.ms=200", "log.cleaner.dedupe.buffer.size=1048576"];
+        let mut run = Script::new(1, &[&cleaner[..], &["scrub_period_ms=3000"]].concat());
+        run.start(1);
+        run.create(1, &workload::COMPACTION);
+        let is_swapping = |node: &Node| node.disk.paths().iter().any(|it| it.ends_with(".log.deleted"));
+        run.node.rename_delay.set(Duration::from_millis(20));
+        assert!((0..1000).any(|_| {
+            run.fill(1, 1, 10);
+            run.world.run_until(Duration::from_millis(110), || is_swapping(&run.node))
+        }));
+        if fails {
+            run.node.disk.fail(Fault::on(Operation::Rename).path("alpha-0").sticky());
+        } else {
+            run.node.rename_delay.set(Duration::from_secs(4));
+        }
+        let has_suspect = || run.node.inspect(scrub_status).is_some_and(|it| it.pending_segments > 0);
+        assert!(run.world.run_until(Duration::from_secs(10), has_suspect), "fails: {fails}");
+        let has_finding = || run.node.inspect(scrub_status).is_some_and(|it| !it.findings.is_empty());
+        assert!(!run.world.run_until(Duration::from_secs(30), has_finding), "fails: {fails}");
+        assert_eq!(run.append(0, 10), !fails);
+    }
 }
