@@ -411,6 +411,20 @@ def committed(address):
         observer.close()
 
 
+def unstable_partitions(address: str) -> list[int]:
+    """The partitions of the output in which a transaction is open, or whose offsets are unavailable."""
+    def ends(isolation_level: str) -> list[int]:
+        observer = Consumer({"bootstrap.servers": address, "group.id": "observer", "isolation.level": isolation_level}, logger=QUIET)
+        with contextlib.closing(observer):
+            return [observer.get_watermark_offsets(TopicPartition(OUTPUT, partition), timeout=5)[1] for partition in range(PARTITIONS)]
+
+    try:
+        high_watermarks = ends("read_uncommitted")
+        return [partition for partition, stable in enumerate(ends("read_committed")) if stable < high_watermarks[partition]]
+    except KafkaException:
+        return list(range(PARTITIONS))
+
+
 def main():
     net = network()
     directory, rounds, kafka, ours, kinds = sys.argv[1], int(sys.argv[2]), sys.argv[3], sys.argv[4], sys.argv[5].split(",")
@@ -485,6 +499,9 @@ def main():
             while (stands := committed(cluster.address)) != source.sent and time.monotonic() < deadline:
                 time.sleep(0.2)
             assert_equal(stands, source.sent, "where the copiers are")
+            # One copier may have finished the work of another that is stuck in a transaction. That transaction hides
+            # all later records until the restart aborts it, which is well before the coordinator would time it out.
+            eventually(lambda: unstable_partitions(cluster.address), [], "partitions with an open transaction", seconds=3 * STUCK_S)
             output = read(cluster.address, OUTPUT)
             reader.hidden.update()
             for partition, records in enumerate(output):
