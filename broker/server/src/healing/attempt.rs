@@ -41,6 +41,9 @@ pub(super) struct Diagnosis {
 pub(super) enum Obstacle {
     #[error("the log is busy")]
     Busy,
+    /// A swap completes or fails the log, so the case stays pending until then.
+    #[error("the log's files are being replaced")]
+    Changed,
     #[error("the log has failed, and stays unchanged until the broker is started again")]
     Fenced,
     #[error("no other replica has these records intact; start any that are down")]
@@ -111,7 +114,7 @@ impl Attempt<'_> {
             None => self.examine(base_offset, has_misfit).await,
         };
         result.unwrap_or_else(|error| match self.has_changed(base_offset) {
-            true => Verdict::Blocked(None, Obstacle::Busy),
+            true => Verdict::Blocked(None, Obstacle::Changed),
             false => Verdict::Blocked(None, Obstacle::Failure(error.to_string())),
         })
     }
@@ -120,7 +123,7 @@ impl Attempt<'_> {
         let (disk, segment) = (self.partition.log_dir().disk.clone(), self.layout.segment(base_offset));
         let survey = Survey::of(&*disk, &self.layout, segment.expect("the log has the segment"), &()).await?;
         if self.has_changed(base_offset) {
-            return Ok(Verdict::Blocked(None, Obstacle::Busy));
+            return Ok(Verdict::Blocked(None, Obstacle::Changed));
         }
         if survey.explains_gap {
             accept_gaps(&*disk, &self.layout).await?;

@@ -199,7 +199,11 @@ impl Case {
             if is_costly { COSTLY_BACKOFF } else { CHEAP_BACKOFF }.delay(self.retries, host().random());
         self.due_ns = host().now_ns() + delay.as_nanos() as u64;
         self.retries = self.retries.saturating_add(1);
-        self.is_lasting |= !matches!(obstacle, Obstacle::Busy | Obstacle::Failure(_)) || self.retries > 5;
+        self.is_lasting |= match obstacle {
+            Obstacle::Changed => false,
+            Obstacle::Busy | Obstacle::Failure(_) => self.retries > 5,
+            Obstacle::Fenced | Obstacle::Unavailable | Obstacle::Misfit => true,
+        };
         if let Some(it) = self
             .findings
             .first()

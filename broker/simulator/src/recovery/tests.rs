@@ -352,6 +352,11 @@ fn a_swap_that_is_slow_or_has_failed_yields_no_finding() {
         }
         let has_suspect = || run.node.inspect(scrub_status).is_some_and(|it| it.pending_segments > 0);
         assert!(run.world.run_until(Duration::from_secs(10), has_suspect), "fails: {fails}");
+        let is_given_up = || is_swapping(&run.node) && !has_suspect();
+        assert!(
+            fails || !run.world.run_until(Duration::from_secs(15), is_given_up),
+            "a scrub would end early"
+        );
         let has_finding = || run.node.inspect(scrub_status).is_some_and(|it| !it.findings.is_empty());
         assert!(!run.world.run_until(Duration::from_secs(30), has_finding), "fails: {fails}");
         assert_eq!(run.append(0, 10), !fails);
