@@ -306,7 +306,7 @@ fn handle_failure(
         return false;
     }
     let topic = &*partition.dir().topic;
-    tracing::error!(topic, partition = partition.dir().partition, %error, "log cannot be compacted; it is not retried until the next start");
+    tracing::error!(topic, partition = partition.dir().partition, %error, "log cannot be compacted; it is retried after a repair or the next start");
     maintenance
         .log_cleaner
         .failed
