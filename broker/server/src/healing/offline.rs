@@ -18,6 +18,9 @@ impl Healer {
         partition: &Rc<Partition>,
         cause: &Error,
     ) -> Result<bool, Error> {
+        if partition.has_unidentified_segments().await {
+            return Ok(false);
+        }
         let (log_dir, dir) = (partition.log_dir(), partition.dir());
         let disk = &*log_dir.disk;
         let known =

@@ -110,7 +110,7 @@ pub(crate) async fn has_lost_owner(disk: &dyn Disk, dir: &LogIdentity) -> Result
         && LeaseFiles::read(disk, &dir.directory()).await?.lease().is_some())
 }
 
-async fn set_aside(disk: &dyn Disk, dir: &LogIdentity, owner: &str) -> Result<(), Error> {
+pub(super) async fn set_aside(disk: &dyn Disk, dir: &LogIdentity, owner: &str) -> Result<(), Error> {
     let id = Uuid::from_u64_pair(host().random(), host().random());
     let aside = suffixed_dir_name(&dir.topic, dir.partition, PartitionDirState::Stray, id);
     tracing::warn!(

@@ -14,7 +14,7 @@ use storage::{Error, retention};
 
 use super::history::Replaced;
 use super::old_log::OldLog;
-use super::{Partition, State, error_code};
+use super::{Partition, State, error_code, leftovers};
 
 /// How much one request of a repair asks for.
 pub(crate) const SUPPLY_BYTES: usize = 1 << 20;
@@ -105,6 +105,17 @@ impl Partition {
         }
     }
 
+    /// Whether the directory holds segments whose topic id nothing shows. They may be those of a deleted topic
+    /// of the same name, whose offsets and leader epochs can be the same too.
+    pub(crate) async fn has_unidentified_segments(&self) -> bool {
+        let log_dir = self.log_dir();
+        let is_identified = self.log().is_some()
+            || log_dir.catalogue.entry(&self.dir).is_some()
+            || log_dir.commit_logs.leftovers.has_frames(self.id())
+            || matches!(leftovers::owner(&*log_dir.disk, &self.dir).await, Ok(Some(_)));
+        !is_identified && leftovers::holds_segments(&*log_dir.disk, &self.dir).await.unwrap_or(true)
+    }
+
     /// The catalogued end of a log that has lost the end of its last segment after a crash. A repair restores
     /// no more than that, but the log may have been longer.
     pub(crate) async fn doubtful_end(&self) -> Option<i64> {
@@ -134,6 +145,10 @@ impl Partition {
                 Err(error) => self.repair_if_corrupt(&error),
                 Ok(_) => {}
             }
+        }
+        // An empty response would claim that this replica lacks the records.
+        if self.has_unidentified_segments().await {
+            return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
         let log_dir = self.log_dir();
         for directory in [self.dir.directory(), self.old_log().name().to_owned()] {
@@ -170,8 +185,10 @@ impl Partition {
         Ok(entry)
     }
 
-    /// Sets the log aside as the old log, so that it is recreated empty when it is next opened.
+    /// Sets the log aside as the old log, so that it is recreated empty when it is next opened. Unidentified
+    /// segments become an ordinary stray instead, because the old log supplies repairs.
     pub(crate) async fn recreate(self: &Rc<Self>) -> Result<(), Error> {
+        let is_unidentified = self.has_unidentified_segments().await;
         if let Some(log) = self.log() {
             // The newest records may be only in the commit log. A failed log is kept as it is.
             let _ = log.sync().await;
@@ -179,7 +196,11 @@ impl Partition {
         let log = self.stop_log().await;
         let log_dir = self.log_dir();
         let _turn = log_dir.deletion_turns.rename().await;
-        self.old_log().keep().await?;
+        if is_unidentified {
+            leftovers::set_aside(&*log_dir.disk, &self.dir, "unknown").await?;
+        } else {
+            self.old_log().keep().await?;
+        }
         self.delete_directory(log).await?;
         self.forget_offsets_from(0);
         log_dir.discard(&self.dir);

@@ -1,5 +1,7 @@
 //! Damage to one replica never destroys an intact copy of a record.
 
+use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use protocol::messages::{ReadReplicaRequest, ReadReplicaResponse};
 use storage::disk::memory::Damage;
 
 use super::deletions::delete;
@@ -7,7 +9,8 @@ use super::followers::{
     bounds, cleaning_cluster, count, delete_before, logged, recover, remove_file, segment_files, write,
 };
 use super::*;
-use crate::stored_log::{StoredLog, base_offsets};
+use crate::clients::{create_topic, topic};
+use crate::stored_log::{Cleanup, StoredLog, base_offsets};
 
 const DIRECTORY: &str = "orders-0";
 const SECOND_SEGMENT: &str = "orders-0/00000000000000000002.log";
@@ -240,6 +243,58 @@ fn a_replica_without_segments_or_a_readable_topic_id_is_fetched_again() {
     run.nodes[1].disk.damage("orders-0/partition.metadata", Damage::UnreadableSector(0));
     assert_healed(&mut run);
     assert!(run.nodes[1].disk.paths().iter().any(|it| it.ends_with("-stray/partition.metadata")));
+}
+
+/// The topic is recreated while broker 2 is down with an unreadable topic id. Only the keys of the two logs differ,
+/// so replication finds no divergence.
+fn recreated_beside_unreadable_id(damage: Damage) -> Run {
+    let mut run = Run::with_topology(World::new(1, false), ONE_CONTROLLER, &[]);
+    run.world.end_outliers();
+    run.wait_for_all();
+    let create = |run: &Run| {
+        let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1, 2, 3] }];
+        let orders = CreatableTopic { assignments, ..topic(TOPIC, -1, -1, &[]) };
+        run.clients.wait_for("a new topic", create_topic(CONTROLLER, orders));
+        run.world.run_for(SETTLE);
+    };
+    create(&run);
+    (0..3).for_each(|_| write(&run, 0, "old", 2, -1));
+    run.world.run_for(SETTLE);
+    assert!(run.nodes[1].stop(TIMEOUT));
+    run.nodes[1].disk.damage("orders-0/partition.metadata", damage);
+    delete(&run, TOPIC);
+    create(&run);
+    (0..3).for_each(|_| write(&run, 0, "new", 2, -1));
+    run.world.run_for(SETTLE);
+    run
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_new_topic_does_not_adopt_a_directory_whose_topic_id_is_unreadable() {
+    for damage in [Damage::ZeroedSector(0), Damage::UnreadableSector(0)] {
+        let mut run = recreated_beside_unreadable_id(damage);
+        recover(&mut run);
+        run.world.run_for(SETTLE);
+        let read = |at: usize| StoredLog::read(&run.nodes[at].disk, DIRECTORY);
+        assert_eq!(read(1).difference(&read(0), Cleanup::None), None, "{damage:?}");
+        let stray = run.nodes[1].disk.paths().into_iter().find(|it| it.ends_with("-stray"));
+        assert_eq!(intact_batches(&run, 1, &stray.expect("the directory is kept")), [0, 2, 4]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_directory_whose_topic_id_is_unreadable_supplies_no_repair() {
+    let mut run = recreated_beside_unreadable_id(Damage::ZeroedSector(0));
+    [2, 0].into_iter().for_each(|at| assert!(run.nodes[at].stop(TIMEOUT)));
+    // Without a leader, the directory stays in its place.
+    run.start(1);
+    run.world.run_for(SETTLE);
+    let topic_id = run.metadata().image().topics.by_name(TOPIC).unwrap().id;
+    let response: ReadReplicaResponse =
+        run.call(1, 0, ReadReplicaRequest { topic_id, partition: 0, offset: 0 });
+    assert_eq!((ErrorCode(response.error_code), response.records.len()), (ErrorCode::KAFKA_STORAGE_ERROR, 0));
 }
 
 #[test]
