@@ -41,9 +41,9 @@ pub(super) struct Diagnosis {
 pub(super) enum Obstacle {
     #[error("the log is busy")]
     Busy,
-    /// A swap completes or fails the log, so the case stays pending until then.
-    #[error("the log's files are being replaced")]
-    Changed,
+    /// It ends when the disk completes or fails what it is doing.
+    #[error("the log's files are being replaced, or its disk hangs")]
+    Unsettled,
     #[error("the log has failed, and stays unchanged until the broker is started again")]
     Fenced,
     #[error("no other replica has these records intact; start any that are down")]
@@ -82,8 +82,11 @@ impl Healer {
             Err(_) => return Verdict::Blocked(None, Obstacle::Busy),
         };
         let history = &partition.history;
-        if history.is_awaiting_repair() || history.is_truncating() || partition.log_dir().health.hangs() {
+        if history.is_awaiting_repair() || history.is_truncating() {
             return Verdict::Blocked(None, Obstacle::Busy);
+        }
+        if partition.log_dir().health.hangs() {
+            return Verdict::Blocked(None, Obstacle::Unsettled);
         }
         if partition.has_failed() {
             let has_dir_failed = partition.log_dir().probe_failed().await;
@@ -114,7 +117,7 @@ impl Attempt<'_> {
             None => self.examine(base_offset, has_misfit).await,
         };
         result.unwrap_or_else(|error| match self.has_changed(base_offset) {
-            true => Verdict::Blocked(None, Obstacle::Changed),
+            true => Verdict::Blocked(None, Obstacle::Unsettled),
             false => Verdict::Blocked(None, Obstacle::Failure(error.to_string())),
         })
     }
@@ -123,7 +126,7 @@ impl Attempt<'_> {
         let (disk, segment) = (self.partition.log_dir().disk.clone(), self.layout.segment(base_offset));
         let survey = Survey::of(&*disk, &self.layout, segment.expect("the log has the segment"), &()).await?;
         if self.has_changed(base_offset) {
-            return Ok(Verdict::Blocked(None, Obstacle::Changed));
+            return Ok(Verdict::Blocked(None, Obstacle::Unsettled));
         }
         if survey.explains_gap {
             accept_gaps(&*disk, &self.layout).await?;

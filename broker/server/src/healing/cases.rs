@@ -200,8 +200,9 @@ impl Case {
         self.due_ns = host().now_ns() + delay.as_nanos() as u64;
         self.retries = self.retries.saturating_add(1);
         self.is_lasting |= match obstacle {
-            Obstacle::Changed => false,
-            Obstacle::Busy | Obstacle::Failure(_) => self.retries > 5,
+            // A scrub that ended now would call the segment intact.
+            Obstacle::Unsettled if self.findings.is_empty() => false,
+            Obstacle::Unsettled | Obstacle::Busy | Obstacle::Failure(_) => self.retries > 5,
             Obstacle::Fenced | Obstacle::Unavailable | Obstacle::Misfit => true,
         };
         if let Some(it) = self

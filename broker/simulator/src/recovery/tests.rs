@@ -334,7 +334,9 @@ fn unrepaired_damage_is_logged_with_only_the_damaged_offsets() {
 
 #[test]
 fn a_swap_that_is_slow_or_has_failed_yields_no_finding() {
-    for fails in [false, true] {
+    // At 40 s for each rename, the disk counts as hung.
+    for rename_s in [Some(4), Some(40), None] {
+        let fails = rename_s.is_none();
         let cleaner = ["log.cleaner.backoff.ms=200", "log.cleaner.dedupe.buffer.size=1048576"];
         let mut run = Script::new(1, &[&cleaner[..], &["scrub_period_ms=3000"]].concat());
         run.start(1);
@@ -345,20 +347,21 @@ fn a_swap_that_is_slow_or_has_failed_yields_no_finding() {
             run.fill(1, 1, 10);
             run.world.run_until(Duration::from_millis(110), || is_swapping(&run.node))
         }));
-        if fails {
-            run.node.disk.fail(Fault::on(Operation::Rename).path("alpha-0").sticky());
-        } else {
-            run.node.rename_delay.set(Duration::from_secs(4));
+        match rename_s {
+            Some(seconds) => run.node.rename_delay.set(Duration::from_secs(seconds)),
+            None => run.node.disk.fail(Fault::on(Operation::Rename).path("alpha-0").sticky()),
         }
         let has_suspect = || run.node.inspect(scrub_status).is_some_and(|it| it.pending_segments > 0);
-        assert!(run.world.run_until(Duration::from_secs(10), has_suspect), "fails: {fails}");
+        assert!(run.world.run_until(Duration::from_secs(10), has_suspect), "{rename_s:?}");
         let is_given_up = || is_swapping(&run.node) && !has_suspect();
         assert!(
-            fails || !run.world.run_until(Duration::from_secs(15), is_given_up),
-            "a scrub would end early"
+            fails || !run.world.run_until(Duration::from_secs(60), is_given_up),
+            "a scrub would end early: {rename_s:?}"
         );
         let has_finding = || run.node.inspect(scrub_status).is_some_and(|it| !it.findings.is_empty());
-        assert!(!run.world.run_until(Duration::from_secs(30), has_finding), "fails: {fails}");
+        assert!(!run.world.run_until(Duration::from_secs(30), has_finding), "{rename_s:?}");
+        run.node.rename_delay.set(Duration::ZERO);
+        run.world.run_for(Duration::from_secs(45));
         assert_eq!(run.append(0, 10), !fails);
     }
 }
