@@ -105,14 +105,16 @@ impl Partition {
         }
     }
 
-    /// Whether the directory holds segments whose topic id nothing shows. They may be those of a deleted topic
-    /// of the same name, whose offsets and leader epochs can be the same too.
+    /// Whether the directory holds segments that nothing shows to be this topic's. They may be those of a deleted
+    /// topic of the same name, whose offsets and leader epochs can be the same too.
     pub(crate) async fn has_unidentified_segments(&self) -> bool {
         let log_dir = self.log_dir();
         let is_identified = self.log().is_some()
             || log_dir.catalogue.entry(&self.dir).is_some()
             || log_dir.commit_logs.leftovers.has_frames(self.id())
-            || matches!(leftovers::owner(&*log_dir.disk, &self.dir).await, Ok(Some(_)));
+            || leftovers::owner(&*log_dir.disk, &self.dir)
+                .await
+                .is_ok_and(|it| it == Some(self.dir.topic_id));
         !is_identified && leftovers::holds_segments(&*log_dir.disk, &self.dir).await.unwrap_or(true)
     }
 

@@ -14,6 +14,7 @@ use crate::stored_log::{Cleanup, StoredLog, base_offsets};
 
 const DIRECTORY: &str = "orders-0";
 const SECOND_SEGMENT: &str = "orders-0/00000000000000000002.log";
+const TOPIC_ID_FILE: &str = "orders-0/partition.metadata";
 /// A position inside a segment's first record.
 const IN_RECORD: u64 = 70;
 /// Long enough for a broker to be fenced, and for catalogues to be written.
@@ -240,14 +241,14 @@ fn a_replica_without_segments_or_a_readable_topic_id_is_fetched_again() {
     remove_catalogues(&run, 1);
     let files = run.nodes[1].disk.paths().into_iter().filter(|it| it.starts_with("orders-0/0"));
     files.for_each(|path| remove_file(&run, 1, &path));
-    run.nodes[1].disk.damage("orders-0/partition.metadata", Damage::UnreadableSector(0));
+    run.nodes[1].disk.damage(TOPIC_ID_FILE, Damage::UnreadableSector(0));
     assert_healed(&mut run);
     assert!(run.nodes[1].disk.paths().iter().any(|it| it.ends_with("-stray/partition.metadata")));
 }
 
-/// The topic is recreated while broker 2 is down with an unreadable topic id. Only the keys of the two logs differ,
-/// so replication finds no divergence.
-fn recreated_beside_unreadable_id(damage: Damage) -> Run {
+/// The topic is recreated while broker 2 is down. Only the keys of the two logs differ, so replication finds no
+/// divergence.
+fn recreated_during_outage() -> Run {
     let mut run = Run::with_topology(World::new(1, false), ONE_CONTROLLER, &[]);
     run.world.end_outliers();
     run.wait_for_all();
@@ -261,7 +262,6 @@ fn recreated_beside_unreadable_id(damage: Damage) -> Run {
     (0..3).for_each(|_| write(&run, 0, "old", 2, -1));
     run.world.run_for(SETTLE);
     assert!(run.nodes[1].stop(TIMEOUT));
-    run.nodes[1].disk.damage("orders-0/partition.metadata", damage);
     delete(&run, TOPIC);
     create(&run);
     (0..3).for_each(|_| write(&run, 0, "new", 2, -1));
@@ -273,7 +273,8 @@ fn recreated_beside_unreadable_id(damage: Damage) -> Run {
 #[ignore = "slow"]
 fn a_new_topic_does_not_adopt_a_directory_whose_topic_id_is_unreadable() {
     for damage in [Damage::ZeroedSector(0), Damage::UnreadableSector(0)] {
-        let mut run = recreated_beside_unreadable_id(damage);
+        let mut run = recreated_during_outage();
+        run.nodes[1].disk.damage(TOPIC_ID_FILE, damage);
         recover(&mut run);
         run.world.run_for(SETTLE);
         let read = |at: usize| StoredLog::read(&run.nodes[at].disk, DIRECTORY);
@@ -285,8 +286,27 @@ fn a_new_topic_does_not_adopt_a_directory_whose_topic_id_is_unreadable() {
 
 #[test]
 #[ignore = "slow"]
+fn a_new_topic_does_not_adopt_a_directory_whose_topic_id_is_unreadable_at_times() {
+    for failures in 1..8 {
+        let mut run = recreated_during_outage();
+        let fault = Fault::on(Operation::Read).path(TOPIC_ID_FILE);
+        (0..failures).for_each(|_| run.nodes[1].disk.fail(fault.clone()));
+        run.nodes[1].disk.fail(fault.after(failures + 1));
+        run.start(1);
+        run.world.run_for(SETTLE);
+        run.nodes[1].disk.heal();
+        recover(&mut run);
+        run.world.run_for(SETTLE);
+        let read = |at: usize| StoredLog::read(&run.nodes[at].disk, DIRECTORY);
+        assert_eq!(read(1).difference(&read(0), Cleanup::None), None, "after {failures} failures");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_directory_whose_topic_id_is_unreadable_supplies_no_repair() {
-    let mut run = recreated_beside_unreadable_id(Damage::ZeroedSector(0));
+    let mut run = recreated_during_outage();
+    run.nodes[1].disk.damage(TOPIC_ID_FILE, Damage::ZeroedSector(0));
     [2, 0].into_iter().for_each(|at| assert!(run.nodes[at].stop(TIMEOUT)));
     // Without a leader, the directory stays in its place.
     run.start(1);
