@@ -36,6 +36,8 @@ SETTINGS = ["cores=2", "commit_log_bytes=8388608", "console_writes=true", "group
             "transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1", "super.users=User:ANONYMOUS",
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"]
 TIMEOUT_S = 60
+# Objects whose keys are measured too, such as the devices that raised an interrupt during the step.
+MEASURED_MAPS = {".cores[].interrupts"}
 JSON_TYPES = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number", type(None): "null"}
 
 
@@ -140,8 +142,10 @@ def output_facts(step, text):
 
 
 def json_facts(value, path=""):
-    """The type at each path. The elements of an array share a path, and null gives way to any other type."""
+    """The type at each path. The elements of an array or a measured map share a path, and null gives way to any other type."""
     facts = {path: JSON_TYPES[type(value)]}
+    if isinstance(value, dict) and path in MEASURED_MAPS:
+        value = list(value.values())
     if isinstance(value, dict):
         for key, child in value.items():
             facts |= json_facts(child, f"{path}.{key}")
