@@ -360,8 +360,10 @@ fn a_swap_that_is_slow_or_has_failed_yields_no_finding() {
         );
         let has_finding = || run.node.inspect(scrub_status).is_some_and(|it| !it.findings.is_empty());
         assert!(!run.world.run_until(Duration::from_secs(30), has_finding), "{rename_s:?}");
-        run.node.rename_delay.set(Duration::ZERO);
-        run.world.run_for(Duration::from_secs(45));
+        if rename_s == Some(40) {
+            run.node.rename_delay.set(Duration::ZERO);
+            run.world.run_for(Duration::from_secs(45));
+        }
         assert_eq!(run.append(0, 10), !fails);
     }
 }
