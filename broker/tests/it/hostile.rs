@@ -25,13 +25,20 @@ const QUIET_BYTES_MAX: u64 = 160 * MIB;
 /// Runs an attack on a fresh broker while a healthy client works. `peak_bytes_max` bounds the broker's memory
 /// during the attack.
 fn under_attack(name: &str, peak_bytes_max: u64, attack: impl FnOnce(&mut Server)) {
-    under_attack_with(name, &[], peak_bytes_max, attack);
+    under_attack_with(name, &[], &[], peak_bytes_max, attack);
 }
 
-/// Like `under_attack`, with broker settings.
-fn under_attack_with(name: &str, settings: &[&str], peak_bytes_max: u64, attack: impl FnOnce(&mut Server)) {
+/// Like `under_attack`, with a wrapper as in `Server::start_wrapped`, and broker settings.
+fn under_attack_with(
+    name: &str,
+    wrapper: &[String],
+    settings: &[&str],
+    peak_bytes_max: u64,
+    attack: impl FnOnce(&mut Server),
+) {
     run_alone();
-    let mut server = Server::start(&format!("hostile-{name}"), &[&["--shards", "2"], settings].concat());
+    let arguments = [&["--shards", "2"], settings].concat();
+    let mut server = Server::start_wrapped(&format!("hostile-{name}"), wrapper, &arguments);
     let healthy = HealthyClient::start(server.address());
     let before = server.resident_bytes();
     server.reset_peak();
@@ -70,7 +77,11 @@ fn bad_batches_are_rejected_with_kafkas_codes() {
 #[test]
 #[ignore = "slow"]
 fn compression_bombs_stay_within_the_budget() {
-    under_attack("bombs", QUIET_BYTES_MAX + 256 * MIB, |server| records::bombs(server.address()));
+    // Freed buffers otherwise stay resident for up to a second, and their number depends on the host's speed.
+    let purge_at_once = ["sh", "-c", "MIMALLOC_PURGE_DELAY=0 exec \"$@\""].map(str::to_owned);
+    under_attack_with("bombs", &purge_at_once, &[], QUIET_BYTES_MAX + 96 * MIB, |server| {
+        records::bombs(server.address())
+    });
 }
 
 #[test]
@@ -98,6 +109,7 @@ fn idle_connections_cost_little() {
     let backlog = ["--set", "socket.listen.backlog.size=4096"];
     under_attack_with(
         "idle",
+        &[],
         &backlog,
         QUIET_BYTES_MAX + many_connections::IDLE_BYTES_MAX,
         many_connections::idle,
