@@ -14,13 +14,14 @@ use storage::catalogue::{self, Decoded, Entry, Frame, Header, MergedCatalogue, S
 use storage::checkpoint::{parse_clean_shutdown, print_clean_shutdown, read_small_file, write_atomically};
 use storage::disk::Disk;
 use storage::format::{CLEAN_SHUTDOWN, Corruption, RECOVERY_POINTS};
+use storage::log::LogIdentity;
 
 use super::checkpoint_files::{FILE_BYTES_MAX, Lines};
 use super::{Maintenance, retention, unsynced};
 use crate::metadata::Epochs;
 use crate::partition::log_dir::LogDir;
 use crate::partition::log_dir::catalogue::LastRun;
-use crate::partition::{Partition, recovery_report};
+use crate::partition::{Partition, leftovers, recovery_report};
 use crate::placement::PartitionId;
 
 /// Closing a log is mostly fsyncs, which the device can merge.
@@ -173,7 +174,9 @@ impl Maintenance {
                 self.on(core, async move |it| {
                     let log_dir = &it.partitions.log_dirs[dir];
                     log_dir.catalogue.start(last_run, epochs.current, sequence);
-                    own.entries.into_iter().for_each(|entry| it.load_entry(log_dir, entry));
+                    for entry in own.entries {
+                        it.load_entry(log_dir, entry).await;
+                    }
                     it.check_own_catalogue(log_dir, &own.listed);
                 })
             });
@@ -202,11 +205,17 @@ impl Maintenance {
         join_all(reading).await.into_iter().collect()
     }
 
-    fn load_entry(&self, found_in: &Rc<LogDir>, entry: Entry) {
+    async fn load_entry(&self, found_in: &Rc<LogDir>, entry: Entry) {
         let id = PartitionId::of_entry(&entry);
         match self.log_dir_for_entry(found_in, &entry) {
             Some(stored_in) if Rc::ptr_eq(&stored_in, found_in) => return stored_in.load_entry(entry),
-            Some(stored_in) => return stored_in.update_entry(entry),
+            Some(stored_in) => {
+                let log = LogIdentity { topic: entry.topic.clone(), partition: id.index, topic_id: id.topic };
+                // A directory that was found by its name alone may be a deleted topic's, not a moved one.
+                if !leftovers::may_hold_foreign_segments(&*stored_in.disk, &log).await {
+                    return stored_in.update_entry(entry);
+                }
+            }
             None => {}
         }
         if self.context.is_cluster_member() && self.context.owner(id) == self.context.core {

@@ -246,24 +246,25 @@ fn a_replica_without_segments_or_a_readable_topic_id_is_fetched_again() {
     assert!(run.nodes[1].disk.paths().iter().any(|it| it.ends_with("-stray/partition.metadata")));
 }
 
+fn create(run: &Run, name: &str) {
+    let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1, 2, 3] }];
+    let request = CreatableTopic { assignments, ..topic(name, -1, -1, &[]) };
+    run.clients.wait_for("a new topic", create_topic(CONTROLLER, request));
+    run.world.run_for(SETTLE);
+}
+
 /// The topic is recreated while broker 2 is down. Only the keys of the two logs differ, so replication finds no
 /// divergence.
 fn recreated_during_outage() -> Run {
     let mut run = Run::with_topology(World::new(1, false), ONE_CONTROLLER, &[]);
     run.world.end_outliers();
     run.wait_for_all();
-    let create = |run: &Run| {
-        let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1, 2, 3] }];
-        let orders = CreatableTopic { assignments, ..topic(TOPIC, -1, -1, &[]) };
-        run.clients.wait_for("a new topic", create_topic(CONTROLLER, orders));
-        run.world.run_for(SETTLE);
-    };
-    create(&run);
+    create(&run, TOPIC);
     (0..3).for_each(|_| write(&run, 0, "old", 2, -1));
     run.world.run_for(SETTLE);
     assert!(run.nodes[1].stop(TIMEOUT));
     delete(&run, TOPIC);
-    create(&run);
+    create(&run, TOPIC);
     (0..3).for_each(|_| write(&run, 0, "new", 2, -1));
     run.world.run_for(SETTLE);
     run
@@ -300,6 +301,48 @@ fn a_new_topic_does_not_adopt_a_directory_whose_topic_id_is_unreadable_at_times(
         let read = |at: usize| StoredLog::read(&run.nodes[at].disk, DIRECTORY);
         assert_eq!(read(1).difference(&read(0), Cleanup::None), None, "after {failures} failures");
     }
+}
+
+/// Broker 2 has an empty new topic on its second disk, and the deleted topic's directory on its first. After
+/// `lose_id`, that looks like a directory that was moved by hand.
+fn assert_not_adopted_from_another_disk(lose_id: fn(&Run)) {
+    let mut run = Run::with_topology(World::new(1, false), ONE_CONTROLLER, &[]);
+    run.world.end_outliers();
+    run.wait_for_all();
+    [TOPIC, "bystander"].into_iter().for_each(|name| create(&run, name));
+    (0..3).for_each(|_| write(&run, 0, "old", 2, -1));
+    assert!(run.nodes[1].stop(TIMEOUT));
+    run.nodes[1].add_disk();
+    recover(&mut run);
+    assert!(run.nodes[1].stop(TIMEOUT));
+    lose_id(&run);
+    delete(&run, TOPIC);
+    create(&run, TOPIC);
+    recover(&mut run);
+    assert!(run.nodes[1].stop(TIMEOUT));
+    assert_eq!(intact_batches(&run, 1, DIRECTORY), [0, 2, 4]);
+    recover(&mut run);
+    (0..3).for_each(|_| write(&run, 0, "new", 2, 1));
+    run.nodes[1].crash(Crash::Killed);
+    run.world.run_for(SETTLE);
+    recover(&mut run);
+    run.world.run_for(SETTLE);
+    let read = |at: usize| StoredLog::read(&run.nodes[at].disk, DIRECTORY);
+    assert_eq!(read(1).difference(&read(0), Cleanup::None), None);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_new_topic_does_not_adopt_a_directory_with_a_damaged_topic_id_on_another_disk() {
+    assert_not_adopted_from_another_disk(|run| {
+        run.nodes[1].disk.damage(TOPIC_ID_FILE, Damage::ZeroedSector(0))
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_new_topic_does_not_adopt_a_directory_without_a_topic_id_on_another_disk() {
+    assert_not_adopted_from_another_disk(|run| remove_file(run, 1, TOPIC_ID_FILE));
 }
 
 #[test]
