@@ -211,8 +211,10 @@ impl Maintenance {
             Some(stored_in) if Rc::ptr_eq(&stored_in, found_in) => return stored_in.load_entry(entry),
             Some(stored_in) => {
                 let log = LogIdentity { topic: entry.topic.clone(), partition: id.index, topic_id: id.topic };
-                // A directory that was found by its name alone may be a deleted topic's, not a moved one.
-                if !leftovers::may_hold_foreign_segments(&*stored_in.disk, &log).await {
+                // A directory that was found by its name alone may be a deleted topic's, not a moved one. Only
+                // a replica with peers can be fetched instead.
+                let has_peers = self.context.partition_state(id).is_some_and(|it| it.replicas.len() > 1);
+                if !has_peers || !leftovers::may_hold_foreign_segments(&*stored_in.disk, &log).await {
                     return stored_in.update_entry(entry);
                 }
             }

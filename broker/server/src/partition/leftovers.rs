@@ -10,8 +10,8 @@ use reactor::host;
 use storage::Error;
 use storage::checkpoint::{parse_partition_metadata, read_small_file};
 use storage::data_dir::{PartitionDirState, list_partitions, suffixed_dir_name};
-use storage::disk::{Class, Disk};
-use storage::format::{PARTITION_METADATA, parse_segment_file_name};
+use storage::disk::{self, Class, Disk};
+use storage::format::{Corruption, PARTITION_METADATA, parse_segment_file_name};
 use storage::lease::LeaseFiles;
 use storage::log::{LogIdentity, Removal};
 use storage::partition_dir;
@@ -103,6 +103,21 @@ pub(super) async fn rename_if_stray(disk: &dyn Disk, dir: &LogIdentity) -> Resul
     Ok(is_stale)
 }
 
+/// For a log that is catalogued without segments. Any that exist may be a deleted topic's, and the first append
+/// would give them this topic's id. Fails if their id is unreadable, and renames the directory if it is another.
+pub(super) async fn verify_owner(disk: &dyn Disk, dir: &LogIdentity) -> Result<(), Error> {
+    let files = segment_files(disk, dir).await?;
+    if files.is_empty() {
+        return Ok(());
+    }
+    // A power cut can keep a new, empty segment and lose the id.
+    if files.iter().any(|it| it.bytes > 0) && owner(disk, dir).await?.is_none() {
+        let path = format!("{}/{PARTITION_METADATA}", dir.directory());
+        return Err(Corruption::new(0, "the file is missing").at(&path));
+    }
+    rename_if_stray(disk, dir).await.map(drop)
+}
+
 /// Whether Millstream has stored records in the directory, but its topic id is gone.
 pub(crate) async fn has_lost_owner(disk: &dyn Disk, dir: &LogIdentity) -> Result<bool, Error> {
     Ok(owner(disk, dir).await?.is_none()
@@ -129,10 +144,14 @@ pub(super) async fn set_aside(disk: &dyn Disk, dir: &LogIdentity, owner: &str) -
 }
 
 pub(super) async fn holds_segments(disk: &dyn Disk, dir: &LogIdentity) -> Result<bool, Error> {
+    Ok(!segment_files(disk, dir).await?.is_empty())
+}
+
+async fn segment_files(disk: &dyn Disk, dir: &LogIdentity) -> Result<Vec<disk::Entry>, Error> {
     match disk.list(&dir.directory()).await {
-        Ok(entries) => Ok(entries.iter().any(|entry| parse_segment_file_name(&entry.name).is_some())),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(Error::io(&dir.directory(), error)),
+        Ok(files) => Ok(files.into_iter().filter(|it| parse_segment_file_name(&it.name).is_some()).collect()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(Error::opening(&dir.directory(), error)),
     }
 }
 

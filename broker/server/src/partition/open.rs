@@ -199,6 +199,10 @@ impl Partition {
                 log_dir.discard(&self.dir);
                 self.prepare_uncatalogued(&log_dir).await?
             }
+            Some(known) if known.segments.is_empty() && !has_frames => {
+                leftovers::verify_owner(&*log_dir.disk, &self.dir).await?;
+                (Some(known), false)
+            }
             Some(known) => (Some(known), false),
             None => self.prepare_uncatalogued(&log_dir).await?,
         };

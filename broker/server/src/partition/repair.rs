@@ -110,7 +110,7 @@ impl Partition {
     pub(crate) async fn has_unidentified_segments(&self) -> bool {
         let log_dir = self.log_dir();
         let is_identified = self.log().is_some()
-            || log_dir.catalogue.entry(&self.dir).is_some()
+            || log_dir.catalogue.entry(&self.dir).is_some_and(|it| !it.segments.is_empty())
             || log_dir.commit_logs.leftovers.has_frames(self.id());
         !is_identified && leftovers::may_hold_foreign_segments(&*log_dir.disk, &self.dir).await
     }

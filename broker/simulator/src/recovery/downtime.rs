@@ -145,11 +145,15 @@ pub(super) fn move_directory(world: &World, node: &Node, model: &Model, random: 
         _ => return,
     };
     world.trace(format_args!("{name} is moved to the other disk by hand"));
+    move_between(from, to, &name);
+}
+
+pub(super) fn move_between(from: &MemoryDisk, to: &MemoryDisk, name: &str) {
     for path in from.paths().iter().filter(|path| path.starts_with(&format!("{name}/"))) {
         to.put(path, &from.contents(path).expect("a partition directory has only files"));
         remove(from, path);
     }
-    remove(from, &name);
+    remove(from, name);
 }
 
 /// Whether some acknowledged records are in no segment.

@@ -281,6 +281,22 @@ fn a_checkpoint_appends_only_the_changed_logs_to_the_catalogue() {
 }
 
 #[test]
+fn an_only_replica_that_is_moved_by_hand_without_its_topic_id_continues() {
+    let mut run = Script::new(1, &[]);
+    run.node.add_disk();
+    run.start(1);
+    run.create(1, &[]);
+    run.fill(1, 5, 10);
+    assert!(run.node.stop(START_TIMEOUT));
+    let disks = run.node.disks();
+    let from = usize::from(disks[1].paths().contains(&"alpha-0".to_owned()));
+    downtime::remove(&disks[from], "alpha-0/partition.metadata");
+    downtime::move_between(&disks[from], &disks[1 - from], "alpha-0");
+    run.start(1);
+    assert_eq!(run.try_append(0, 10), Some(Ok(5)));
+}
+
+#[test]
 fn a_log_moves_to_another_disk_only_with_its_start_offset_saved() {
     let mut run = Script::new(1, &[]);
     run.node.add_disk();

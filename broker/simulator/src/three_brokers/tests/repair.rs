@@ -2,7 +2,8 @@
 
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::messages::{ReadReplicaRequest, ReadReplicaResponse};
-use storage::disk::memory::Damage;
+use storage::disk::Disk;
+use storage::disk::memory::{Damage, Executor, MemoryDisk};
 
 use super::deletions::delete;
 use super::followers::{
@@ -303,9 +304,17 @@ fn a_new_topic_does_not_adopt_a_directory_whose_topic_id_is_unreadable_at_times(
     }
 }
 
-/// Broker 2 has an empty new topic on its second disk, and the deleted topic's directory on its first. After
-/// `lose_id`, that looks like a directory that was moved by hand.
-fn assert_not_adopted_from_another_disk(lose_id: fn(&Run)) {
+/// What happens to a topic id while broker 2 is down.
+type IdLoss = fn(&Run);
+
+const ID_LOSSES: [(&str, IdLoss); 2] = [
+    ("damaged", |run| run.nodes[1].disk.damage(TOPIC_ID_FILE, Damage::ZeroedSector(0))),
+    ("missing", |run| remove_file(run, 1, TOPIC_ID_FILE)),
+];
+
+/// Broker 2 has an empty new topic on its second disk, and the deleted topic's directory on its first, where it
+/// looks as if it had been moved by hand.
+fn recreated_on_another_disk(lose_id: IdLoss) -> Run {
     let mut run = Run::with_topology(World::new(1, false), ONE_CONTROLLER, &[]);
     run.world.end_outliers();
     run.wait_for_all();
@@ -319,30 +328,73 @@ fn assert_not_adopted_from_another_disk(lose_id: fn(&Run)) {
     delete(&run, TOPIC);
     create(&run, TOPIC);
     recover(&mut run);
-    assert!(run.nodes[1].stop(TIMEOUT));
     assert_eq!(intact_batches(&run, 1, DIRECTORY), [0, 2, 4]);
-    recover(&mut run);
-    (0..3).for_each(|_| write(&run, 0, "new", 2, 1));
-    run.nodes[1].crash(Crash::Killed);
+    run
+}
+
+fn rename_directory(disk: &MemoryDisk, from: &'static str, to: &'static str) {
+    let disk = disk.clone();
+    Executor::new(0).block_on(async move { disk.rename(from, to).await }).unwrap();
+}
+
+fn assert_first_disk_has_leaders_log(run: &mut Run, case: &str) {
     run.world.run_for(SETTLE);
-    recover(&mut run);
+    recover(run);
     run.world.run_for(SETTLE);
     let read = |at: usize| StoredLog::read(&run.nodes[at].disk, DIRECTORY);
-    assert_eq!(read(1).difference(&read(0), Cleanup::None), None);
+    assert_eq!(read(1).difference(&read(0), Cleanup::None), None, "{case}");
+}
+
+fn write_and_kill_second(run: &mut Run) {
+    (0..3).for_each(|_| write(run, 0, "new", 2, 1));
+    run.nodes[1].crash(Crash::Killed);
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_new_topic_does_not_adopt_a_directory_with_a_damaged_topic_id_on_another_disk() {
-    assert_not_adopted_from_another_disk(|run| {
-        run.nodes[1].disk.damage(TOPIC_ID_FILE, Damage::ZeroedSector(0))
-    });
+fn an_empty_topic_does_not_adopt_an_unidentified_directory_on_another_disk() {
+    for (case, lose_id) in ID_LOSSES {
+        let mut run = recreated_on_another_disk(lose_id);
+        assert!(run.nodes[1].stop(TIMEOUT));
+        recover(&mut run);
+        write_and_kill_second(&mut run);
+        assert_first_disk_has_leaders_log(&mut run, case);
+    }
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_new_topic_does_not_adopt_a_directory_without_a_topic_id_on_another_disk() {
-    assert_not_adopted_from_another_disk(|run| remove_file(run, 1, TOPIC_ID_FILE));
+fn an_unidentified_directory_on_another_disk_does_not_replace_a_removed_one() {
+    for (case, lose_id) in ID_LOSSES {
+        let mut run = recreated_on_another_disk(lose_id);
+        (0..3).for_each(|_| write(&run, 0, "new", 2, -1));
+        assert!(run.nodes[1].stop(TIMEOUT));
+        rename_directory(&run.nodes[1].disks()[1], DIRECTORY, "removed");
+        assert_first_disk_has_leaders_log(&mut run, case);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_empty_topic_does_not_adopt_a_directory_that_is_put_in_its_place() {
+    for (case, lose_id) in [ID_LOSSES[0], ID_LOSSES[1], ("intact", |_| ())] {
+        let mut run = Run::with_topology(World::new(1, false), ONE_CONTROLLER, &[]);
+        run.world.end_outliers();
+        run.wait_for_all();
+        create(&run, TOPIC);
+        (0..3).for_each(|_| write(&run, 0, "old", 2, -1));
+        assert!(run.nodes[1].stop(TIMEOUT));
+        rename_directory(&run.nodes[1].disk, DIRECTORY, "saved");
+        delete(&run, TOPIC);
+        create(&run, TOPIC);
+        recover(&mut run);
+        assert!(run.nodes[1].stop(TIMEOUT));
+        rename_directory(&run.nodes[1].disk, "saved", DIRECTORY);
+        lose_id(&run);
+        recover(&mut run);
+        write_and_kill_second(&mut run);
+        assert_first_disk_has_leaders_log(&mut run, case);
+    }
 }
 
 #[test]
