@@ -211,10 +211,9 @@ impl Maintenance {
             Some(stored_in) if Rc::ptr_eq(&stored_in, found_in) => return stored_in.load_entry(entry),
             Some(stored_in) => {
                 let log = LogIdentity { topic: entry.topic.clone(), partition: id.index, topic_id: id.topic };
-                // A directory that was found by its name alone may be a deleted topic's, not a moved one. Only
-                // a replica with peers can be fetched instead.
-                let has_peers = self.context.partition_state(id).is_some_and(|it| it.replicas.len() > 1);
-                if !has_peers || !leftovers::may_hold_foreign_segments(&*stored_in.disk, &log).await {
+                // A directory with a damaged id may be a deleted topic's, not a moved one. Without the entry it
+                // fails to open. One without an id keeps the entry, or it would restart empty.
+                if leftovers::owner(&*stored_in.disk, &log).await.is_ok() {
                     return stored_in.update_entry(entry);
                 }
             }

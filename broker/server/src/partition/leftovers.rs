@@ -125,12 +125,6 @@ pub(crate) async fn has_lost_owner(disk: &dyn Disk, dir: &LogIdentity) -> Result
         && LeaseFiles::read(disk, &dir.directory()).await?.lease().is_some())
 }
 
-/// Whether the directory may hold segments, and does not show this topic's id.
-pub(crate) async fn may_hold_foreign_segments(disk: &dyn Disk, dir: &LogIdentity) -> bool {
-    !owner(disk, dir).await.is_ok_and(|it| it == Some(dir.topic_id))
-        && holds_segments(disk, dir).await.unwrap_or(true)
-}
-
 pub(super) async fn set_aside(disk: &dyn Disk, dir: &LogIdentity, owner: &str) -> Result<(), Error> {
     let id = Uuid::from_u64_pair(host().random(), host().random());
     let aside = suffixed_dir_name(&dir.topic, dir.partition, PartitionDirState::Stray, id);

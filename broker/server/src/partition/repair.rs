@@ -111,8 +111,11 @@ impl Partition {
         let log_dir = self.log_dir();
         let is_identified = self.log().is_some()
             || log_dir.catalogue.entry(&self.dir).is_some_and(|it| !it.segments.is_empty())
-            || log_dir.commit_logs.leftovers.has_frames(self.id());
-        !is_identified && leftovers::may_hold_foreign_segments(&*log_dir.disk, &self.dir).await
+            || log_dir.commit_logs.leftovers.has_frames(self.id())
+            || leftovers::owner(&*log_dir.disk, &self.dir)
+                .await
+                .is_ok_and(|it| it == Some(self.dir.topic_id));
+        !is_identified && leftovers::holds_segments(&*log_dir.disk, &self.dir).await.unwrap_or(true)
     }
 
     /// The catalogued end of a log that has lost the end of its last segment after a crash. A repair restores

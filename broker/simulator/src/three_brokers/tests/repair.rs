@@ -307,10 +307,13 @@ fn a_new_topic_does_not_adopt_a_directory_whose_topic_id_is_unreadable_at_times(
 /// What happens to a topic id while broker 2 is down.
 type IdLoss = fn(&Run);
 
-const ID_LOSSES: [(&str, IdLoss); 2] = [
-    ("damaged", |run| run.nodes[1].disk.damage(TOPIC_ID_FILE, Damage::ZeroedSector(0))),
-    ("missing", |run| remove_file(run, 1, TOPIC_ID_FILE)),
-];
+fn damage_id(run: &Run) {
+    run.nodes[1].disk.damage(TOPIC_ID_FILE, Damage::ZeroedSector(0));
+}
+
+fn remove_id(run: &Run) {
+    remove_file(run, 1, TOPIC_ID_FILE);
+}
 
 /// Broker 2 has an empty new topic on its second disk, and the deleted topic's directory on its first, where it
 /// looks as if it had been moved by hand.
@@ -353,7 +356,7 @@ fn write_and_kill_second(run: &mut Run) {
 #[test]
 #[ignore = "slow"]
 fn an_empty_topic_does_not_adopt_an_unidentified_directory_on_another_disk() {
-    for (case, lose_id) in ID_LOSSES {
+    for (case, lose_id) in [("damaged", damage_id as IdLoss), ("missing", remove_id)] {
         let mut run = recreated_on_another_disk(lose_id);
         assert!(run.nodes[1].stop(TIMEOUT));
         recover(&mut run);
@@ -364,20 +367,18 @@ fn an_empty_topic_does_not_adopt_an_unidentified_directory_on_another_disk() {
 
 #[test]
 #[ignore = "slow"]
-fn an_unidentified_directory_on_another_disk_does_not_replace_a_removed_one() {
-    for (case, lose_id) in ID_LOSSES {
-        let mut run = recreated_on_another_disk(lose_id);
-        (0..3).for_each(|_| write(&run, 0, "new", 2, -1));
-        assert!(run.nodes[1].stop(TIMEOUT));
-        rename_directory(&run.nodes[1].disks()[1], DIRECTORY, "removed");
-        assert_first_disk_has_leaders_log(&mut run, case);
-    }
+fn a_directory_with_a_damaged_id_on_another_disk_does_not_replace_a_removed_one() {
+    let mut run = recreated_on_another_disk(damage_id);
+    (0..3).for_each(|_| write(&run, 0, "new", 2, -1));
+    assert!(run.nodes[1].stop(TIMEOUT));
+    rename_directory(&run.nodes[1].disks()[1], DIRECTORY, "removed");
+    assert_first_disk_has_leaders_log(&mut run, "damaged");
 }
 
 #[test]
 #[ignore = "slow"]
 fn an_empty_topic_does_not_adopt_a_directory_that_is_put_in_its_place() {
-    for (case, lose_id) in [ID_LOSSES[0], ID_LOSSES[1], ("intact", |_| ())] {
+    for (case, lose_id) in [("damaged", damage_id as IdLoss), ("missing", remove_id), ("intact", |_| ())] {
         let mut run = Run::with_topology(World::new(1, false), ONE_CONTROLLER, &[]);
         run.world.end_outliers();
         run.wait_for_all();
