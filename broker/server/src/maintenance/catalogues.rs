@@ -212,7 +212,7 @@ impl Maintenance {
             Some(stored_in) => {
                 let log = LogIdentity { topic: entry.topic.clone(), partition: id.index, topic_id: id.topic };
                 // A directory with a damaged id may be a deleted topic's, not a moved one. Without the entry it
-                // fails to open. One without an id keeps the entry, or it would restart empty.
+                // fails to open. One without an id keeps the entry, or an only replica would restart empty.
                 if leftovers::owner(&*stored_in.disk, &log).await.is_ok() {
                     return stored_in.update_entry(entry);
                 }

@@ -106,16 +106,21 @@ pub(super) async fn rename_if_stray(disk: &dyn Disk, dir: &LogIdentity) -> Resul
 /// For a log that is catalogued without segments. Any that exist may be a deleted topic's, and the first append
 /// would give them this topic's id. Fails if their id is unreadable, and renames the directory if it is another.
 pub(super) async fn verify_owner(disk: &dyn Disk, dir: &LogIdentity) -> Result<(), Error> {
-    let files = segment_files(disk, dir).await?;
-    if files.is_empty() {
-        return Ok(());
+    if holds_segments(disk, dir).await? {
+        require_owner(disk, dir).await?;
+        rename_if_stray(disk, dir).await?;
     }
+    Ok(())
+}
+
+/// Fails if the directory has records, but no topic id.
+pub(super) async fn require_owner(disk: &dyn Disk, dir: &LogIdentity) -> Result<(), Error> {
     // A power cut can keep a new, empty segment and lose the id.
-    if files.iter().any(|it| it.bytes > 0) && owner(disk, dir).await?.is_none() {
+    if owner(disk, dir).await?.is_none() && segment_files(disk, dir).await?.iter().any(|it| it.bytes > 0) {
         let path = format!("{}/{PARTITION_METADATA}", dir.directory());
         return Err(Corruption::new(0, "the file is missing").at(&path));
     }
-    rename_if_stray(disk, dir).await.map(drop)
+    Ok(())
 }
 
 /// Whether Millstream has stored records in the directory, but its topic id is gone.

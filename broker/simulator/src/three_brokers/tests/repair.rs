@@ -247,6 +247,26 @@ fn a_replica_without_segments_or_a_readable_topic_id_is_fetched_again() {
     assert!(run.nodes[1].disk.paths().iter().any(|it| it.ends_with("-stray/partition.metadata")));
 }
 
+#[test]
+#[ignore = "slow"]
+fn the_last_in_sync_replica_stays_offline_without_its_topic_id() {
+    for has_elr in [false, true] {
+        let mut run = three_segments(has_elr);
+        let topic_id = run.nodes[0].disk.contents(TOPIC_ID_FILE).unwrap();
+        [2, 1, 0].into_iter().for_each(|at| assert!(run.nodes[at].stop(TIMEOUT)));
+        remove_catalogues(&run, 0);
+        remove_file(&run, 0, TOPIC_ID_FILE);
+        for _ in 0..2 {
+            run.start(0);
+            run.world.run_for(2 * SETTLE);
+            assert_eq!(intact_batches(&run, 0, DIRECTORY), [0, 2, 4], "ELR: {has_elr}");
+            assert!(run.nodes[0].stop(TIMEOUT));
+        }
+        run.nodes[0].disk.put(TOPIC_ID_FILE, &topic_id);
+        assert_healed(&mut run);
+    }
+}
+
 fn create(run: &Run, name: &str) {
     let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1, 2, 3] }];
     let request = CreatableTopic { assignments, ..topic(name, -1, -1, &[]) };
