@@ -297,12 +297,12 @@ impl Partition {
                 return Ok((None, false));
             }
         }
+        // An empty leader would truncate the others. A repair waits until another broker leads.
+        if !self.is_sole_replica() {
+            leftovers::require_owner(&*log_dir.disk, &self.dir).await?;
+        }
         let has_lost_owner = leftovers::has_lost_owner(&*log_dir.disk, &self.dir).await?;
         if has_lost_owner {
-            // An empty leader would truncate the others. A repair waits until another broker leads.
-            if !self.is_sole_replica() {
-                leftovers::require_owner(&*log_dir.disk, &self.dir).await?;
-            }
             tracing::error!(partition = %self.dir, first_offset = 0, "acknowledged records may be lost: the directory has no partition.metadata and is set aside");
         }
         if has_checkpoint && !leftovers::rename_if_stray(&*log_dir.disk, &self.dir).await? {

@@ -250,16 +250,24 @@ fn a_replica_without_segments_or_a_readable_topic_id_is_fetched_again() {
 #[test]
 #[ignore = "slow"]
 fn the_last_in_sync_replica_stays_offline_without_its_topic_id() {
-    for has_elr in [false, true] {
+    for (has_elr, has_lease) in [(false, true), (true, true), (true, false)] {
         let mut run = three_segments(has_elr);
         let topic_id = run.nodes[0].disk.contents(TOPIC_ID_FILE).unwrap();
         [2, 1, 0].into_iter().for_each(|at| assert!(run.nodes[at].stop(TIMEOUT)));
         remove_catalogues(&run, 0);
         remove_file(&run, 0, TOPIC_ID_FILE);
+        if !has_lease {
+            let leases = run.nodes[0]
+                .disk
+                .paths()
+                .into_iter()
+                .filter(|it| it.starts_with("orders-0/millstream-lease"));
+            leases.for_each(|path| remove_file(&run, 0, &path));
+        }
         for _ in 0..2 {
             run.start(0);
             run.world.run_for(2 * SETTLE);
-            assert_eq!(intact_batches(&run, 0, DIRECTORY), [0, 2, 4], "ELR: {has_elr}");
+            assert_eq!(intact_batches(&run, 0, DIRECTORY), [0, 2, 4], "ELR: {has_elr}, lease: {has_lease}");
             assert!(run.nodes[0].stop(TIMEOUT));
         }
         run.nodes[0].disk.put(TOPIC_ID_FILE, &topic_id);
