@@ -51,6 +51,9 @@ pub(crate) const COMPACTED_BYTES_MAX: usize = 16 << 20;
 pub const TRUNCATED: &str = "millstream-truncated";
 /// Millstream only: the log start offset that DeleteRecords has acknowledged.
 pub const LOG_START: &str = "millstream-log-start";
+/// Millstream only: how the name of an empty file starts that ends with an offset. The log has deleted the
+/// segments before that offset, although it could not write [`LEADER_EPOCHS`].
+pub(crate) const DELETED_BEFORE_PREFIX: &str = "millstream-deleted-before-";
 /// Millstream only: the log may start before its first segment. The file holds only its version.
 pub const TIERED: &str = "millstream-tiered";
 pub const TIERED_VERSION: u32 = 0;

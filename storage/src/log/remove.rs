@@ -144,10 +144,10 @@ impl Log {
             // Order: the snapshot replaces the batches that recovery would rebuild the producer state from. A
             // full disk needs the deletion more; after a crash, their producers then count as new.
             self.save_snapshot(first).await.or_else(|it| if it.is_full() { Ok(()) } else { Err(it) })?;
-            // Order: after a crash, the epochs tell deleted segments from missing ones (`missing.rs`). A
-            // failure must not keep a disk full, and their own job reports it.
-            if self.state.borrow().epochs_changed {
-                let _ = self.save_epochs(&self.syncer()).await;
+            // Order: after a crash, the epochs or the marker tell deleted segments from missing ones
+            // (`missing.rs`). A failure must not keep a disk full, and the epochs' own job reports it.
+            if self.state.borrow().epochs_changed && self.save_epochs(&self.syncer()).await.is_err() {
+                let _ = self.write_deletion_marker(first.min(self.start_offset())).await;
             }
         }
         let pending: Vec<i64> = self.state.borrow().deletions.pending().take(SEGMENTS_PER_DIR_SYNC).collect();

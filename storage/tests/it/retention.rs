@@ -212,6 +212,66 @@ fn deleted_segments_are_not_missing_after_a_crash_at_any_step() {
     }
 }
 
+/// Leaves no free space, however much is deleted.
+fn fill_disk(world: &World) {
+    world.disk.set_capacity(0);
+}
+
+fn remove_by_hand(world: &World, base_offset: i64) {
+    let disk = world.disk.clone();
+    let path = format!("topic-3/{base_offset:020}.log");
+    world.executor.block_on(async move { disk.remove(&path).await }).unwrap();
+}
+
+#[test]
+fn segments_deleted_on_a_full_disk_are_not_missing_after_a_crash_at_any_step() {
+    for steps in 0..100 {
+        let world = World::with(steps, config());
+        let log = filled(&world, 10);
+        let known = log.checkpoint();
+        fill_disk(&world);
+        log.delete_before(7, 0).unwrap();
+        world.executor.spawn(log.maintain());
+        world.executor.run_for(steps);
+        assert_eq!(open_and_find_missing(&world.crashed(steps), known).1, None, "{steps} steps");
+    }
+}
+
+#[test]
+fn deletions_on_a_full_disk_do_not_hide_the_loss_of_a_later_segment() {
+    let world = World::with(1, config());
+    let log = filled(&world, 10);
+    let known = log.checkpoint();
+    fill_disk(&world);
+    for offset in [3, 7] {
+        log.delete_before(offset, 0).unwrap();
+        world.settle(&log);
+    }
+    let world = world.crashed(1);
+    assert_eq!(files(&world, "millstream-deleted-before-6").len(), 1);
+    assert_eq!(files(&world, "millstream-deleted-before-3").len(), 0);
+    remove_by_hand(&world, 6);
+    assert_eq!(open_and_find_missing(&world, known).1, Some(6..9));
+}
+
+#[test]
+fn deletions_on_a_full_disk_do_not_hide_the_loss_of_records_that_reuse_their_offsets() {
+    let world = World::with(1, config());
+    let log = filled(&world, 10);
+    fill_disk(&world);
+    log.delete_before(7, 0).unwrap();
+    world.settle(&log);
+    world.disk.set_capacity(1 << 30);
+    world.executor.block_on(log.restart_at(0)).unwrap();
+    for _ in 0..10 {
+        world.append(&log, &batch(1, 700, 0));
+    }
+    let known = log.checkpoint();
+    let world = world.crashed(1);
+    remove_by_hand(&world, 0);
+    assert_eq!(open_and_find_missing(&world, known).1, Some(0..3));
+}
+
 #[test]
 fn a_missing_segment_stays_in_the_log_until_it_is_deleted() {
     let world = World::with(1, config());
@@ -220,8 +280,7 @@ fn a_missing_segment_stays_in_the_log_until_it_is_deleted() {
     log.delete_before(4, 0).unwrap();
     world.settle(&log);
     let world = world.crashed(1);
-    let disk = world.disk.clone();
-    world.executor.block_on(async move { disk.remove("topic-3/00000000000000000003.log").await }).unwrap();
+    remove_by_hand(&world, 3);
 
     // As an offline recovery does.
     let (log, _) = open_and_find_missing(&world, known.clone());

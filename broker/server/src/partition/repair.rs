@@ -214,7 +214,7 @@ impl Partition {
         OldLog::of(self.log_dir(), self.dir.clone())
     }
 
-    /// The highest log start offset that retention explains. A full disk deletes without recording it.
+    /// The highest log start offset that retention explains. A full disk may delete without recording it.
     fn start_after_retention(&self, known: &Entry) -> i64 {
         let now_ms = host().wall_ms();
         let mut segments: Vec<_> = known.segment_infos().collect();
