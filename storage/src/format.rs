@@ -51,9 +51,6 @@ pub(crate) const COMPACTED_BYTES_MAX: usize = 16 << 20;
 pub const TRUNCATED: &str = "millstream-truncated";
 /// Millstream only: the log start offset that DeleteRecords has acknowledged.
 pub const LOG_START: &str = "millstream-log-start";
-/// Millstream only: how the name of an empty file starts that ends with an offset. The log has deleted the
-/// segments before that offset, although it could not write [`LEADER_EPOCHS`].
-pub(crate) const DELETED_BEFORE_PREFIX: &str = "millstream-deleted-before-";
 /// Millstream only: the log may start before its first segment. The file holds only its version.
 pub const TIERED: &str = "millstream-tiered";
 pub const TIERED_VERSION: u32 = 0;
@@ -63,6 +60,7 @@ pub const WRITE_CACHING: &str = "millstream-write-caching";
 pub const GAPS: &str = "millstream-gaps";
 /// Millstream only: how the names of the files start that a repair is writing.
 pub(crate) const REPAIR_PREFIX: &str = "millstream-repair-";
+const DELETION_MARKER_PREFIX: &str = "millstream-deleted-before-";
 
 /// This and the following files are at the top of the data directory.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
@@ -135,6 +133,17 @@ const STATE_SUFFIXES: [(FileState, &str); 4] = [
 /// Millstream only: an empty file that is like [`GAPS`], but only for these offsets.
 pub(crate) fn gap_file_name(offsets: &std::ops::Range<i64>) -> String {
     format!("millstream-gap-{}-{}", offsets.start, offsets.end - 1)
+}
+
+/// Millstream only: the log has deleted the segments before `offset`, but [`LEADER_EPOCHS`] does not show it yet.
+/// The suffix makes versions that would not maintain this file remove it.
+pub(crate) fn deletion_marker_name(offset: i64) -> String {
+    format!("{DELETION_MARKER_PREFIX}{offset}{TEMP_SUFFIX}")
+}
+
+/// The inverse of [`deletion_marker_name`].
+pub(crate) fn parse_deletion_marker_name(name: &str) -> Option<i64> {
+    name.strip_prefix(DELETION_MARKER_PREFIX)?.strip_suffix(TEMP_SUFFIX)?.parse().ok()
 }
 
 /// A segment file's name, such as `00000000000000000042.timeindex`.

@@ -18,6 +18,7 @@ mod batches;
 mod commit;
 mod compact;
 mod deferred;
+mod deletion_marker;
 mod deletions;
 mod demand;
 mod end_offsets;

@@ -101,6 +101,7 @@ pub(crate) struct Recovered {
     pub(crate) epochs: LeaderEpochs,
     /// Segments entirely below the log start offset, which are pending deletion.
     pub(crate) pending_deletion: VecDeque<i64>,
+    pub(crate) deletion_marker: Option<i64>,
     /// The ranges that were truncated or found missing, to be reported.
     pub(crate) truncations: Vec<TruncatedRange>,
     pub(crate) holes: Holes,
@@ -297,6 +298,7 @@ impl Recovery<'_> {
             snapshot_offset: listing.snapshots.range(..=end_offset).next_back().copied().unwrap_or(0),
             epochs: self.epochs,
             pending_deletion: listing.pending_deletion.clone(),
+            deletion_marker: listing.deletion_marker,
             truncations: self.truncations,
             holes: self.holes,
         })

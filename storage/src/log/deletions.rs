@@ -18,6 +18,8 @@ struct Queues {
     /// created until they are fsynced or renamed.
     unsynced: Vec<(i64, Rc<dyn File>)>,
     renamed: VecDeque<RenamedSegment>,
+    /// The offset in the name of the deletion marker, while that file exists.
+    marker: Option<i64>,
 }
 
 /// A segment whose files are not renamed yet.
@@ -109,6 +111,16 @@ impl Deletions {
             return None;
         }
         self.queues().renamed.pop_front().map(|it| it.base_offset)
+    }
+
+    pub(super) fn marker(&self) -> Option<i64> {
+        self.0.as_ref()?.marker
+    }
+
+    pub(super) fn set_marker(&mut self, offset: Option<i64>) {
+        if self.marker() != offset {
+            self.queues().marker = offset;
+        }
     }
 
     fn push(&mut self, deletion: PendingDeletion) {

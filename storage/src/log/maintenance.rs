@@ -218,7 +218,10 @@ impl Log {
             print_epochs(state.epochs.entries())
         };
         let path = format!("{}/{LEADER_EPOCHS}", self.dir.directory());
-        let saved = syncer.write_atomically(&path, entries).await;
+        let mut saved = syncer.write_atomically(&path, entries).await;
+        if saved.is_ok() {
+            saved = self.remove_deletion_marker().await;
+        }
         self.state.borrow_mut().epochs_changed |= saved.is_err();
         saved
     }

@@ -93,16 +93,13 @@ impl Log {
         let saved_epochs = self.saved_epochs(known).await?;
         let Some(oldest) = saved_epochs.entries().first() else { return Ok(None) };
         let saved_start = self.read_start().await?.unwrap_or(0);
-        let start = oldest.start_offset.max(saved_start).max(known.log_start_offset).max(expired_offset);
-        if start >= first {
-            return Ok(None);
-        }
-        // Only now, because it costs a listing.
-        let start = start.max(self.read_deletion_marker().await?.unwrap_or(0));
-        if start >= first {
-            return Ok(None);
-        }
+        let marked = self.state.borrow().deletions.marker().unwrap_or(0);
+        let recorded = oldest.start_offset.max(marked).max(saved_start).max(known.log_start_offset);
+        let start = recorded.max(expired_offset);
         let missing = &absent[absent.partition_point(|it| it.base_offset <= start).saturating_sub(1)..];
+        if start >= first {
+            return Ok(None);
+        }
         let mut state = self.state.borrow_mut();
         let mut missing: Vec<_> = missing.iter().map(Segment::of_entry).collect();
         if missing.iter().all(|it| it.bytes == 0) {

@@ -304,6 +304,7 @@ impl State {
             ..Self::empty(0, &LogConfig::default(), 0)
         };
         state.deletions.reload(recovered.pending_deletion);
+        state.deletions.set_marker(recovered.deletion_marker);
         state.skip_sealed();
         state
     }

@@ -135,6 +135,7 @@ impl Log {
     pub(super) async fn rename_deleted_segments(&self) -> Result<(), Error> {
         // More segments may be deleted meanwhile, including the one that was to remain.
         let mut prepared = None;
+        let mut unrecorded = None;
         loop {
             let first = self.state.borrow().segments[0].base_offset;
             if prepared.replace(first) == Some(first) {
@@ -144,17 +145,18 @@ impl Log {
             // Order: the snapshot replaces the batches that recovery would rebuild the producer state from. A
             // full disk needs the deletion more; after a crash, their producers then count as new.
             self.save_snapshot(first).await.or_else(|it| if it.is_full() { Ok(()) } else { Err(it) })?;
-            // Order: after a crash, the epochs or the marker tell deleted segments from missing ones
-            // (`missing.rs`). A failure must not keep a disk full, and the epochs' own job reports it.
-            if self.state.borrow().epochs_changed && self.save_epochs(&self.syncer()).await.is_err() {
-                let _ = self.write_deletion_marker(first.min(self.start_offset())).await;
-            }
+            // Order: before any file goes. A failure must not keep a disk full.
+            let offset = first.min(self.start_offset());
+            unrecorded = self.record_deletion(offset).await.is_err().then_some(offset);
         }
         let pending: Vec<i64> = self.state.borrow().deletions.pending().take(SEGMENTS_PER_DIR_SYNC).collect();
         let delay_ms = self.config().file_delete_delay_ms;
         for base_offset in &pending {
             // Order: changes to a directory become durable in order, so a crash leaves no hole in the log.
             self.rename_to_deleted(*base_offset).await?;
+        }
+        if let Some((oldest, offset)) = pending.first().zip(unrecorded) {
+            let _ = self.reuse_as_marker(*oldest, offset).await;
         }
         let directory = self.dir.directory();
         self.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error))?;

@@ -8,10 +8,8 @@ use super::Log;
 use super::activity::Activity;
 use crate::Error;
 use crate::checkpoint::{parse_log_start, print_log_start, read_small_file, write_atomically};
-use crate::disk::Mode;
-use crate::format::{DELETED_BEFORE_PREFIX, LOG_START};
+use crate::format::LOG_START;
 use crate::lease::LeaseFiles;
-use crate::verify::list_files;
 
 /// Size limit of the file, which has one line.
 const BYTES_MAX: usize = 4096;
@@ -91,29 +89,8 @@ impl Log {
         if offset < self.start_offset() {
             self.state.borrow_mut().start.forget_saved();
             self.remove_durably(LOG_START).await?;
-            while let Some(marked) = self.read_deletion_marker().await? {
-                self.remove_durably(&deletion_marker(marked)).await?;
-            }
         }
         Ok(())
-    }
-
-    /// Records that the segments before `offset` are deleted on purpose. The offset is in the name of an empty
-    /// file, because a full disk has no room for content. The caller fsyncs the directory.
-    pub(super) async fn write_deletion_marker(&self, offset: i64) -> Result<(), Error> {
-        let path = |offset| format!("{}/{}", self.dir.directory(), deletion_marker(offset));
-        let written = match self.read_deletion_marker().await? {
-            Some(marked) if marked >= offset => Ok(()),
-            Some(marked) => self.disk.rename(&path(marked), &path(offset)).await,
-            None => self.disk.open(&path(offset), Mode::BufferedCreate).await.map(drop),
-        };
-        written.map_err(|error| Error::io(&path(offset), error))
-    }
-
-    /// The offset of [`Self::write_deletion_marker`], if there is one.
-    pub(super) async fn read_deletion_marker(&self) -> Result<Option<i64>, Error> {
-        let files = list_files(&*self.disk, &self.dir.directory()).await?;
-        Ok(files.iter().filter_map(|file| parse_deletion_marker(&file.name)).max())
     }
 
     /// Removes a file of the log's directory, if it exists.
@@ -130,13 +107,4 @@ impl Log {
     pub(super) fn start_path(&self) -> String {
         format!("{}/{LOG_START}", self.dir.directory())
     }
-}
-
-fn deletion_marker(offset: i64) -> String {
-    format!("{DELETED_BEFORE_PREFIX}{offset}")
-}
-
-fn parse_deletion_marker(name: &str) -> Option<i64> {
-    let offset = name.strip_prefix(DELETED_BEFORE_PREFIX)?.parse().ok()?;
-    (deletion_marker(offset) == name).then_some(offset)
 }

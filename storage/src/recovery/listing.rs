@@ -10,8 +10,8 @@ use crate::Error;
 use crate::catalogue::{self, Entry};
 use crate::disk::{self, Disk, Mode};
 use crate::format::{
-    Corruption, FileState, LOG_START, SegmentFile, TEMP_SUFFIX, TIERED, parse_segment_file_name,
-    segment_file_name,
+    Corruption, FileState, LOG_START, SegmentFile, TEMP_SUFFIX, TIERED, deletion_marker_name,
+    parse_deletion_marker_name, parse_segment_file_name, segment_file_name,
 };
 
 pub(super) struct Listing<'a> {
@@ -24,6 +24,8 @@ pub(super) struct Listing<'a> {
     pub(super) snapshots: BTreeSet<i64>,
     /// Segments entirely below the log start offset, which are pending deletion.
     pub(super) pending_deletion: VecDeque<i64>,
+    /// The offset in the name of the deletion marker.
+    pub(super) deletion_marker: Option<i64>,
     /// The segments that are listed as the catalogue has them, although their files are missing or short.
     pub(super) lost: Vec<i64>,
     pub(super) has_saved_start: bool,
@@ -72,6 +74,7 @@ impl<'a> Listing<'a> {
         }
         let orphans = indexes.into_iter().filter(|(base_offset, _)| !logs.contains_key(base_offset));
         leftovers.extend(orphans.map(|(_, name)| name));
+        let deletion_marker = if logs.is_empty() { None } else { take_deletion_marker(&mut leftovers) };
         for name in leftovers {
             let path = format!("{directory}/{name}");
             match disk.remove(&path).await {
@@ -87,6 +90,7 @@ impl<'a> Listing<'a> {
             indexed,
             snapshots,
             pending_deletion: VecDeque::new(),
+            deletion_marker,
             lost: Vec::new(),
             has_saved_start,
             has_tiered_marker,
@@ -205,6 +209,14 @@ impl<'a> Listing<'a> {
             known.to_mut().segments.clear();
         }
     }
+}
+
+/// Keeps the deletion marker from being removed with the other temporary files, and returns its offset.
+fn take_deletion_marker(leftovers: &mut Vec<String>) -> Option<i64> {
+    let offset = leftovers.iter().filter_map(|name| parse_deletion_marker_name(name)).max()?;
+    let marker = deletion_marker_name(offset);
+    leftovers.retain(|name| *name != marker);
+    Some(offset)
 }
 
 /// Whether a segment's file continues after its catalogued batches, with more than preallocated space.

@@ -217,6 +217,10 @@ fn fill_disk(world: &World) {
     world.disk.set_capacity(0);
 }
 
+fn markers(world: &World) -> Vec<String> {
+    world.disk.paths().into_iter().filter(|path| path.contains("deleted-before")).collect()
+}
+
 fn remove_by_hand(world: &World, base_offset: i64) {
     let disk = world.disk.clone();
     let path = format!("topic-3/{base_offset:020}.log");
@@ -238,6 +242,37 @@ fn segments_deleted_on_a_full_disk_are_not_missing_after_a_crash_at_any_step() {
 }
 
 #[test]
+fn segments_deleted_on_a_disk_that_creates_no_files_are_not_missing() {
+    let world = World::with(1, config());
+    let log = filled(&world, 10);
+    world.settle(&log);
+    let known = log.checkpoint();
+    world.disk.fail(Fault::on(Operation::Open).path(".tmp").errno(ENOSPC).sticky());
+    log.delete_before(7, 0).unwrap();
+    world.settle(&log);
+    assert_eq!(markers(&world), ["topic-3/millstream-deleted-before-6.tmp"]);
+    assert_eq!(open_and_find_missing(&world.crashed(1), known).1, None);
+}
+
+#[test]
+fn the_deletion_marker_is_removed_once_there_is_space_after_a_crash_at_any_step() {
+    for steps in 0..100 {
+        let world = World::with(steps, config());
+        let log = filled(&world, 10);
+        let known = log.checkpoint();
+        fill_disk(&world);
+        log.delete_before(7, 0).unwrap();
+        world.executor.spawn(log.maintain());
+        world.executor.run_for(steps);
+        let world = world.crashed(steps);
+        world.disk.set_capacity(1 << 30);
+        let (log, _) = open_and_find_missing(&world, known);
+        world.settle(&log);
+        assert_eq!(markers(&world), [""; 0], "{steps} steps");
+    }
+}
+
+#[test]
 fn deletions_on_a_full_disk_do_not_hide_the_loss_of_a_later_segment() {
     let world = World::with(1, config());
     let log = filled(&world, 10);
@@ -248,8 +283,7 @@ fn deletions_on_a_full_disk_do_not_hide_the_loss_of_a_later_segment() {
         world.settle(&log);
     }
     let world = world.crashed(1);
-    assert_eq!(files(&world, "millstream-deleted-before-6").len(), 1);
-    assert_eq!(files(&world, "millstream-deleted-before-3").len(), 0);
+    assert_eq!(markers(&world), ["topic-3/millstream-deleted-before-6.tmp"]);
     remove_by_hand(&world, 6);
     assert_eq!(open_and_find_missing(&world, known).1, Some(6..9));
 }
