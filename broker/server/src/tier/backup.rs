@@ -173,6 +173,12 @@ impl BackupWriter {
         // Even an idle log's backup may have been displaced, or removed as corrupt.
         if !is_unchanged || lineage.newest() != log.stored {
             let foreign = lineage.newest().filter(|it| Some(*it) != log.stored);
+            if let Some(foreign) = foreign.filter(|it| it.offset > log.revision().offset)
+                && foreign.offset <= LocalLog::new(self.context.clone()).high_watermark(leader).await?
+            {
+                // The partition has moved during the listing, and its new core has read further.
+                return Ok(());
+            }
             let descent = foreign.map_or(Descent::Proven, |it| log.descent_from(it));
             let revision = self.outrank(&mut lineage, descent, leader, log.revision()).await?;
             self.write(&lineage, revision, log.encode(revision).await, &mut log.stored).await?;
@@ -202,8 +208,8 @@ impl BackupWriter {
         let mut lineage = Lineage::list(&*self.store, Subject::Cluster).await?;
         let mut descent = Descent::Proven;
         if let Some(foreign) = lineage.newest().filter(|it| Some(*it) != *stored) {
-            if foreign.offset > offset && !self.context.is_single_node() {
-                // The previous leader's image may merely have been more recent. The next round has caught up.
+            if foreign.offset > offset {
+                // Another leader's or core's image may merely have been more recent. The next round has caught up.
                 await_current_image(&self.context).await?;
                 if foreign.offset <= self.context.image.borrow().offset {
                     return Ok(None);

@@ -5,9 +5,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use ::tiering::backup::{Backup, PREFIX, Revision, Subject};
 use ::tiering::metadata::METADATA_TOPIC;
 use ::tiering::owner::OWNER_KEY;
+use protocol::messages::MovePartitionToCoreResponse;
 use storage::format::METADATA_LOG;
 
 use super::*;
+
+const SCHEMAS: TopicPartition = ("_schemas", 0);
 
 impl Cluster {
     fn backup_keys(&self) -> Vec<String> {
@@ -30,6 +33,23 @@ impl Cluster {
         self.node(1).crash(Crash::Killed);
         self.start(1);
         self.run_seconds(3);
+    }
+
+    fn move_writer(&self, partition: TopicPartition, core: i32) {
+        let response: MovePartitionToCoreResponse =
+            self.call(1, 0, crate::core_moves::request(partition, core));
+        assert_eq!(response.error_code, 0);
+    }
+
+    /// Holds the next listing of the backups of `kind`, and no other request.
+    fn hold_listing(&self, kind: &str) {
+        let mut prefix = Some(format!("{PREFIX}{kind}/"));
+        self.bucket.fail_with(move |request| {
+            let held =
+                prefix.take_if(|it| request.operation == Operation::List && request.key.starts_with(&*it));
+            held.map(|_| StoreFault::Hold)
+        });
+        self.wait_until("a writer waits for its listing", || self.bucket.has_held_requests());
     }
 
     fn await_first_backup(&self) {
@@ -116,7 +136,6 @@ fn a_test_of_a_disk_backup_is_another_branch_and_a_restart_is_none() {
 
 #[test]
 fn the_backup_of_a_lost_log_stays_for_the_grace_period() {
-    const SCHEMAS: TopicPartition = ("_schemas", 0);
     let mut cluster = Cluster::of_one(&["tier_backup_interval_ms=1000", "grace_period_ms=15000"]);
     cluster.await_first_backup();
     cluster.create(SCHEMAS.0, &[&[1]], &[("remote.storage.enable", "false")]);
@@ -170,4 +189,25 @@ fn a_removed_backup_of_an_idle_partition_is_written_again() {
     cluster.wait_until("the partition is backed up", || key().is_some());
     cluster.bucket.objects.remove(&key().unwrap());
     cluster.wait_until("it is backed up again", || key().is_some());
+}
+
+#[test]
+fn a_writer_that_has_moved_to_another_core_is_not_another_branch() {
+    for (partition, kind) in [((METADATA_TOPIC, 0), "cluster"), (SCHEMAS, "logs")] {
+        let cluster = Cluster::of_one(&["tier_backup_interval_ms=1000"]);
+        cluster.await_first_backup();
+        cluster.create(SCHEMAS.0, &[&[1]], &[("remote.storage.enable", "false")]);
+        cluster.move_writer(partition, 0);
+        cluster.run_seconds(3);
+        cluster.hold_listing(kind);
+        cluster.move_writer(partition, 1);
+        cluster.create("after-move", &[&[1]], &[]);
+        cluster.produce(SCHEMAS, 1);
+        cluster.run_seconds(3);
+        cluster.move_writer(partition, 0);
+        cluster.bucket.heal();
+        cluster.run_seconds(3);
+        assert_eq!(cluster.contested_backups(), [""; 0], "{kind}");
+        assert!(cluster.has_backup_of("after-move"), "{kind}");
+    }
 }
