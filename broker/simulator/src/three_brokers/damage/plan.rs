@@ -130,6 +130,10 @@ impl Blow {
                 let position = random.below(blow.before.0.len().max(1) as u64);
                 Some(Self { damage: any_damage(position, random), ..blow })
             }
+            // Until a catalogue lists the log, nothing else may show whose records these are, so they supply no repair.
+            None if blow.name() == PARTITION_METADATA && catalogued(disk).is_empty() => {
+                blow.of_other_file(random).map(|it| Self { lost: 0..i64::MAX, ..it })
+            }
             None => blow.of_other_file(random),
         }
     }
