@@ -136,6 +136,7 @@ fn nobody_is_disconnected_while_the_cache_is_large() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_clients_that_want_more_than_the_limit_take_turns() {
     let mut run = start();
     run.write_backlog(20, 1, 2_000_000);

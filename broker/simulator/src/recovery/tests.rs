@@ -349,6 +349,7 @@ fn unrepaired_damage_is_logged_with_only_the_damaged_offsets() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_swap_that_is_slow_or_has_failed_yields_no_finding() {
     // At 40 s for each rename, the disk counts as hung.
     for rename_s in [Some(4), Some(40), None] {

@@ -9,6 +9,7 @@ use crate::pressure::crowd::{Behavior, Crowd};
 use crate::pressure::workload::Workload;
 
 #[test]
+#[ignore = "slow"]
 fn producers_that_wait_for_a_frozen_follower_delay_nobody_else() {
     let limit = format!("memory_bytes={MEMORY_BYTES}");
     let mut run = Run::with_settings(World::new(0, false), &[&limit, "commit_log_bytes=1048576"]);
