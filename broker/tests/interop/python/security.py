@@ -30,6 +30,8 @@ def kafka_python(tokens):
         given.update(sasl_mechanism=env("MECHANISM"), sasl_plain_username=env("SASL_USER"), sasl_plain_password=env("PASSWORD"), sasl_oauth_token_provider=tokens)
     if protocol.endswith("SSL"):
         context = ssl.create_default_context(cafile=env("CA"))
+        # The fixture's CA has no key usage extension. The chain and the host name are still verified.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if env("CERTIFICATE"):
             context.load_cert_chain(env("CERTIFICATE"))
         given["ssl_context"] = context
