@@ -50,7 +50,7 @@ has_prometheus() {
 # The parser that docker compose uses.
 has_compose() {
   [ ! -x "$cache/cmd" ] || return 0
-  GOBIN=$cache go install github.com/compose-spec/compose-go/v2/cmd@v2.16.2 > "$scratch/go" 2>&1 || { tail -3 "$scratch/go"; return 1; }
+  GOBIN=$cache go install github.com/compose-spec/compose-go/v2/cmd@v2.18.0 > "$scratch/go" 2>&1 || { tail -3 "$scratch/go"; return 1; }
 }
 
 # has_guest KERNEL
