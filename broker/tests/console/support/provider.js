@@ -72,8 +72,9 @@ class Provider {
       jwks: { keys },
       cookies: { keys: [crypto.randomUUID()], long: { sameSite: 'lax' } },
       extraParams: ['audience'],
-      findAccount: (_, sub) => this.users.has(sub) && { accountId: sub, claims: () => ({ sub }) },
+      findAccount: (_, sub) => (this.users.has(sub) ? { accountId: sub, claims: () => ({ sub }) } : undefined),
       interactions: { url: () => `${PREFIX}/login` },
+      pkce: { required: () => true },
       // As in Keycloak, a refresh token needs no scope. Using one twice revokes its grant.
       issueRefreshToken: () => this.issuesRefreshTokens,
       rotateRefreshToken: true,
@@ -83,7 +84,7 @@ class Provider {
       renderError: (context, error) => (context.body = error),
       features: {
         devInteractions: { enabled: false },
-        revocation: { enabled: true },
+        revocation: { enabled: true, allowedPolicy: (_, client, token) => token.clientId === client.clientId },
         resourceIndicators: {
           defaultResource: ({ oidc: { params } }) =>
             params.audience === 'kafka' || params.scope.includes(SCOPE) ? 'api://kafka' : undefined,

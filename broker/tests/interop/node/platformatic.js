@@ -1,5 +1,5 @@
 // @platformatic/kafka, which mixes both transaction protocols: AddPartitionsToTxn 5 with EndTxn 4.
-// node platformatic.js HOST:PORT     (NODE_PATH names its modules; Node 20.19 or newer)
+// node platformatic.js HOST:PORT     (NODE_PATH names its modules)
 'use strict'
 const assert = require('node:assert')
 const { Admin, Consumer, Producer, stringDeserializers, stringSerializers } = require('@platformatic/kafka')
