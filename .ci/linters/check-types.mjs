@@ -1,20 +1,27 @@
 // Type-checks the JavaScript files that are its arguments. `tsc` would also report the older files that they import.
-import ts from 'typescript';
+import path from 'node:path';
+import { API, formatDiagnostics, ModuleKind, ScriptTarget } from 'typescript/sync';
 
-const files = process.argv.slice(2);
+const files = process.argv.slice(2).map((file) => path.resolve(file));
 const packages = `${import.meta.dirname}/node_modules`;
-const options = {
+using api = new API();
+const program = api.createProgram(files, {
   allowJs: true,
   checkJs: true,
-  module: ts.ModuleKind.Preserve,
+  module: ModuleKind.Preserve,
   noEmit: true,
-  paths: { '*': [`${packages}/*`] },
+  // `paths` ignores a package's `exports`.
+  paths: { 'typescript/sync': [`${packages}/typescript/dist/api/sync/api.d.ts`], '*': [`${packages}/*`] },
   strict: true,
-  target: ts.ScriptTarget.ES2023,
+  target: ScriptTarget.ESNext,
   typeRoots: [`${packages}/@types`],
-};
-const host = ts.createCompilerHost(options);
-const program = ts.createProgram(files, options, host);
-const errors = files.flatMap((file) => ts.getPreEmitDiagnostics(program, program.getSourceFile(file)));
-process.stdout.write(ts.formatDiagnostics(errors, host));
+  types: ['node'],
+});
+const errors = [
+  ...program.getProgramDiagnostics(),
+  ...program.getGlobalDiagnostics(),
+  ...program.getSyntacticDiagnostics(files),
+  ...program.getSemanticDiagnostics(files),
+];
+process.stdout.write(formatDiagnostics(errors, program));
 process.exitCode = errors.length === 0 ? 0 : 1;
