@@ -8,7 +8,7 @@
 #
 #  RUN_IN          seconds of the same load that warm up Kafka's JVM (180)
 #  MILLSTREAM_BIN  the broker, by default that of `cargo build --profile dist`
-#  KAFKA_LIB       a directory with Kafka's jars; otherwise Maven downloads them. Needs Java 17.
+#  KAFKA_LIB       a directory with Kafka's jars; otherwise Maven downloads them. Needs Java 25.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 scratch=${1:-$root/target/tls} rounds=${2:-3} mib=${3:-2000}

@@ -3,7 +3,7 @@
 # record was lost. Speed is not checked, because the host may be busy. Then runs `queue` and some cases of the
 # suite, and checks TLS and SASL, existing topics, several generators on a cluster, and the batching against Java's producer.
 #
-# BENCH_BIN and MILLSTREAM_BIN name the binaries, by default the release builds. Needs Java 17, and Maven or
+# BENCH_BIN and MILLSTREAM_BIN name the binaries, by default the release builds. Needs Java 25, and Maven or
 # curl the first time.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)

@@ -20,7 +20,9 @@ cache=${INTEROP_CACHE:-$here/../../../target/interop}
 lib=${KAFKA_LIB:-$cache/kafka-$version}
 # The suites start hundreds of short-lived JVMs. A missing or outdated class archive is ignored.
 short_lived=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1)
-quick=("${short_lived[@]}" "-XX:SharedArchiveFile=$lib/classes.jsa" -Xlog:disable)
+# Kafka's codecs and RocksDB load native code, and some libraries use sun.misc.Unsafe. Java would warn of both.
+permitted=(--enable-native-access=ALL-UNNAMED --sun-misc-unsafe-memory-access=allow)
+quick=("${short_lived[@]}" "${permitted[@]}" "-XX:SharedArchiveFile=$lib/classes.jsa" -Xlog:disable)
 export MAVEN_OPTS=${MAVEN_OPTS:-${short_lived[*]}}
 
 jars() {
@@ -65,7 +67,7 @@ archive_classes() (
   list_classes consumer.ConsoleConsumer --from-beginning --max-messages 1
   # Newer JVMs number the classes of each list.
   sed 's/ id: [0-9]*$//' "$dir/broker" "$dir"/*.list | awk '!seen[$0]++' > "$dir/all"
-  java -Xshare:dump "-XX:SharedClassListFile=$dir/all" "-XX:SharedArchiveFile=$dir/classes.jsa" -cp "$lib/*" &&
+  java -Xshare:dump "${permitted[@]}" "-XX:SharedClassListFile=$dir/all" "-XX:SharedArchiveFile=$dir/classes.jsa" -cp "$lib/*" &&
     mv -f "$dir/classes.jsa" "$lib/"
 )
 

@@ -141,9 +141,6 @@ has_seaweedfs() {
   micromamba create -q -y -p "$cache/seaweedfs-$seaweedfs_version" --override-channels -c conda-forge "seaweedfs=$seaweedfs_version" 2>&1
 }
 
-# The newest Kafka version for which the file and mirror connectors are published.
-connect_version=4.3.1
-
 needs() {
   case $1 in
     kcat) has_kcat ;;
@@ -166,7 +163,7 @@ needs() {
     failover) has_class Failover && has_go && has_python ;;
     sequence-gaps) has_python && has_node && has_sarama && has_class SequenceGaps ;;
     transform) has_class Transform && has_go && has_python ;;
-    connect) KAFKA_VERSION=$connect_version has_java && has_python ;;
+    connect) has_java && has_python ;;
     telemetry) has_java && has_python ;;
     kill-nine | chaos) has_python && { has_java || [ "${REQUIRE:-}" != 1 ]; } ;;
     schemas) has_python && has_node && has_go ;;
@@ -174,7 +171,7 @@ needs() {
     tiering) has_python && has_aiven && { has_seaweedfs | tee "$scratch/seaweedfs"; [ -x "$weed" ] || [ "${REQUIRE:-}" != 1 ]; } ;;
     swap | cluster | quorum | upgrade | healing) has_python && has_java ;;
     cluster-times) has_python && has_class Pauses ;;
-    mirror) KAFKA_VERSION=$connect_version has_java && has_python ;;
+    mirror) has_java && has_python ;;
     secure) has_kcat && has_python && has_node && has_go && has_class Interop ;;
   esac
 }
@@ -374,7 +371,7 @@ released() {
 
 mirror() {
   [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip mirror: it runs between Millstream clusters"; return; }
-  KAFKA_VERSION=$connect_version limited "$cache/python/bin/python" "$here/mirror.py" "$scratch/mirror" "$here/kafka.sh" "$here/broker.sh"
+  limited "$cache/python/bin/python" "$here/mirror.py" "$scratch/mirror" "$here/kafka.sh" "$here/broker.sh"
 }
 
 schemas() {
@@ -526,7 +523,7 @@ run() {
     transactions) jvm Transactions "$BOOTSTRAP" ;;
     exactly-once) exactly_once ;;
     transform) transform ;;
-    connect) mkdir "$scratch/connect" && limited "$cache/python/bin/python" "$here/python/connect.py" "$BOOTSTRAP" "$(KAFKA_VERSION=$connect_version "$here/kafka.sh" jars)" "$scratch/connect" ;;
+    connect) mkdir "$scratch/connect" && limited "$cache/python/bin/python" "$here/python/connect.py" "$BOOTSTRAP" "$("$here/kafka.sh" jars)" "$scratch/connect" ;;
     shares) shares ;;
     chaos) chaos ;;
     dump-log) dump_log ;;
