@@ -48,7 +48,7 @@ class Broker:
         self._counters.write_bytes(bytes(16))
         preload = directory / "preload.so"
         source = Path(__file__).with_name("preload.c")
-        flags = ["-O2", "-Wall", "-Werror", "-fno-builtin", "-shared", "-fPIC"]
+        flags = ["-std=c23", "-O2", "-Wall", "-Werror", "-fno-builtin", "-shared", "-fPIC"]
         subprocess.run(["cc", *flags, source, "-o", preload], check=True)
         callgrind = ["valgrind", "-q", "--tool=callgrind"]
         command = [*(callgrind if is_profiled else []), binary, "start", "--config", "broker.toml"]
