@@ -10,6 +10,8 @@ use std::{env, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use test_support::test_dir::profile_directory;
+
 /// A command that runs for this long is considered hung.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -18,8 +20,7 @@ pub fn binary() -> &'static str {
     static PATH: LazyLock<PathBuf> = LazyLock::new(|| match env::var_os("MILLSTREAM_BIN") {
         // Cargo runs a test in its package's directory, so a relative path starts at the workspace.
         Some(path) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path),
-        // Test binaries are at `target/<profile>/deps/<name>`.
-        None => env::current_exe().unwrap().ancestors().nth(2).unwrap().join("millstream"),
+        None => profile_directory().join("millstream"),
     });
     assert!(
         PATH.is_file(),

@@ -15,11 +15,9 @@ impl TestDir {
     /// Creates a directory in `target/tmp`, because `/tmp` may be a tmpfs. `name` need not be unique.
     pub fn new(name: &str) -> Self {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
-        // Cargo's test binaries are at `target/<profile>/deps/<name>`.
-        let binary = env::current_exe().expect("the test binary has a path");
-        let target = binary.ancestors().nth(3).expect("the test binary is in Cargo's target directory");
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path = target.join(format!("tmp/{name}-{}-{number}", process::id()));
+        let path =
+            profile_directory().with_file_name("tmp").join(format!("{name}-{}-{number}", process::id()));
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).expect("target/tmp is writable");
         Self(Arc::new(RemoveOnDrop(path)))
@@ -45,6 +43,13 @@ impl Drop for RemoveOnDrop {
             let _ = fs::remove_dir_all(&self.0);
         }
     }
+}
+
+/// Cargo's `target/<profile>`, whose `build` directory has the running test binary.
+pub fn profile_directory() -> PathBuf {
+    let binary = env::current_exe().expect("the test binary has a path");
+    let build = binary.ancestors().find(|it| it.ends_with("build"));
+    build.and_then(Path::parent).expect("the test binary is in Cargo's target directory").to_owned()
 }
 
 /// Copies a directory recursively.
