@@ -1,5 +1,5 @@
 //! Passes the name of the Cargo profile to the crate, which shows it in `millstream --help`, and has
-//! the linker redirect `mmap` to `src/huge_pages.rs`.
+//! the linker redirect `mmap` and `prctl` to `src/huge_pages.rs`.
 
 use std::env;
 use std::path::PathBuf;
@@ -11,6 +11,6 @@ fn main() {
     let profile = out_dir.iter().rev().skip_while(|name| *name != "build").nth(1);
     let profile = profile.and_then(|name| name.to_str()).unwrap_or("unknown");
     println!("cargo::rustc-env=BUILD_PROFILE={profile}");
-    println!("cargo::rustc-link-arg-bins=-Wl,--wrap=mmap");
+    println!("cargo::rustc-link-arg-bins=-Wl,--wrap=mmap,--wrap=prctl");
     println!("cargo::rerun-if-changed=build.rs");
 }

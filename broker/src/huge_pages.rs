@@ -2,15 +2,17 @@
 //! memory on a host whose mode is `always`. The reactor's buffer pools request huge pages as they
 //! grow, and `PR_SET_THP_DISABLE` would deny them.
 //!
-//! mimalloc has no hook for new mappings, so the linker redirects `mmap` to this module (see `build.rs`),
-//! which is part of the binary only. The advice fails harmlessly on a kernel without huge pages.
-#![expect(unsafe_code, reason = "it wraps a function of the C library")]
+//! mimalloc has no hook for new mappings, and sets `PR_SET_THP_DISABLE` before `main`. So the linker redirects
+//! `mmap` and `prctl` to this module (see `build.rs`), which is part of the binary only. The advice fails
+//! harmlessly on a kernel without huge pages.
+#![expect(unsafe_code, reason = "it wraps functions of the C library")]
 
-use libc::{c_int, c_void, off_t};
+use libc::{c_int, c_ulong, c_void, off_t};
 
-// SAFETY: this is the signature of `mmap`.
+// SAFETY: these are the signatures of `mmap` and `prctl`.
 unsafe extern "C" {
     fn __real_mmap(_: *mut c_void, _: usize, _: c_int, _: c_int, _: c_int, _: off_t) -> *mut c_void;
+    fn __real_prctl(_: c_int, ...) -> c_int;
 }
 
 /// The allocator calls this, so it must not allocate.
@@ -31,4 +33,15 @@ unsafe extern "C" fn __wrap_mmap(
         }
         address
     }
+}
+
+/// Ignores mimalloc's request. Undoing it later would also undo a setting that the process has inherited.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn __wrap_prctl(option: c_int, a: c_ulong, b: c_ulong, c: c_ulong, d: c_ulong) -> c_int {
+    if option == libc::PR_SET_THP_DISABLE {
+        return 0;
+    }
+    // SAFETY: on x86-64 and arm64, Linux passes these in registers, whether or not the call is variadic.
+    // The C library forwards all four too.
+    unsafe { __real_prctl(option, a, b, c, d) }
 }

@@ -7,7 +7,6 @@
 #![allow(clippy::disallowed_methods, reason = "this crate provides time, threads, files and sockets")]
 
 mod affinity;
-mod allocator;
 mod blocking;
 pub mod budget;
 #[doc(hidden)]
@@ -41,12 +40,12 @@ pub mod timeout;
 pub mod topology;
 
 pub use affinity::Affinity;
-#[doc(hidden)]
-pub use allocator::Allocator;
 pub use bytes_pool::BytesPool;
 pub use compat::root::*;
 pub use host::{Conn, Host, Job, Listener, Load, Message, Pool, Socket, Stream, host, recent_ns};
 pub use limits::Memlock;
+#[doc(hidden)]
+pub use mimalloc::MiMalloc as Allocator;
 pub use plan::Hardware;
 pub use plan::Layout;
 pub use ring::background_transfers_max;

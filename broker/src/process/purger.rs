@@ -4,18 +4,17 @@
 //! It then tells core 0 how large the process is and what the host can spare, which sizes the caches.
 #![expect(clippy::disallowed_methods, reason = "this thread is not a core")]
 
-use std::ffi::{c_int, c_long};
+use std::ffi::c_long;
 use std::hint::black_box;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use mimalloc::sys::{mi_option_arena_purge_immediate_size, mi_option_purge_delay, mi_option_remap_threshold};
 use reactor::Handle;
 use reactor::log_limit::LogLimit;
 use reactor::runtime::{resident_bytes, spare_bytes};
 use server::queries::{self, MemorySample};
 
-/// `mi_option_purge_delay`, in milliseconds.
-const PURGE_DELAY: c_int = 15;
 const DEFAULT_DELAY_MS: c_long = 1000;
 /// Other threads purge only if this one has not run for so long.
 const FALLBACK_DELAY_MS: c_long = 10_000;
@@ -31,14 +30,6 @@ const SHORTAGE_TIME: Duration = Duration::from_millis(200);
 const SMALL_BYTES: usize = 32 << 20;
 /// A shorter excess over the limit is not logged.
 const EXCESS_GRACE: Duration = Duration::from_secs(10);
-
-#[expect(unsafe_code, reason = "the mimalloc crate does not bind these")]
-// SAFETY: these are the signatures in mimalloc.h, and each function accepts any argument.
-unsafe extern "C" {
-    safe fn mi_collect(force: bool);
-    safe fn mi_option_get(option: c_int) -> c_long;
-    safe fn mi_option_set(option: c_int, value: c_long);
-}
 
 pub(super) struct Purger {
     /// `MIMALLOC_PURGE_DELAY` is set, so purging is left to the allocator while memory is plentiful.
@@ -63,9 +54,12 @@ struct Pressure {
 impl Purger {
     /// Call before any thread is started.
     pub(super) fn new(limit_bytes: usize) -> Self {
-        let has_custom_delay = mi_option_get(PURGE_DELAY) != DEFAULT_DELAY_MS;
+        let has_custom_delay = mimalloc::option_get(mi_option_purge_delay) != DEFAULT_DELAY_MS;
         if !has_custom_delay {
-            mi_option_set(PURGE_DELAY, FALLBACK_DELAY_MS);
+            mimalloc::option_set(mi_option_purge_delay, FALLBACK_DELAY_MS);
+            // Either would have the thread that frees a very large block return it to the kernel.
+            mimalloc::option_set(mi_option_arena_purge_immediate_size, c_long::MAX);
+            mimalloc::option_set(mi_option_remap_threshold, 0);
         }
         let pressure = Pressure { limit_bytes, ..Pressure::default() };
         Self { has_custom_delay, started: Instant::now(), pressure, excess_lines: LogLimit::default() }
@@ -106,7 +100,7 @@ impl Purger {
         }
         // Order: purge first, or what the caches have just given up would make them shrink again.
         if !self.has_custom_delay || self.pressure.is_high() || spare() < 0 {
-            mi_collect(true);
+            mimalloc::collect(true);
         }
         let Some(resident_bytes) = resident() else { return };
         let sample = MemorySample { resident_bytes, spare_bytes: spare() };
@@ -173,8 +167,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_option_has_this_number_and_default() {
-        assert_eq!(mi_option_get(PURGE_DELAY), DEFAULT_DELAY_MS);
+    fn the_purge_delay_has_this_default() {
+        assert_eq!(mimalloc::option_get(mi_option_purge_delay), DEFAULT_DELAY_MS);
     }
 
     #[test]

@@ -109,7 +109,7 @@ pub(super) struct Changes {
 }
 
 /// Most reports are about one partition.
-pub(super) type Results = SmallVec<[(Slot, FetchedData); 1]>;
+pub(super) type Results = SmallVec<(Slot, FetchedData), 1>;
 
 /// A watch reads into it, and it reaches the fetcher without being moved.
 pub(super) struct Report {
