@@ -44,7 +44,7 @@ pub(crate) const QUANTITIES: &[Quantity] = &[
         Some(r.records.acked_mib_per_s)
     }),
     quantity("delivered", "records/s", "delivered_per_s", HIGHER_IS_BETTER, |r| {
-        Some(r.records.delivered_per_s).filter(|_| r.workload.consume.consumers > 0)
+        (r.workload.consume.consumers > 0).then_some(r.records.delivered_per_s)
     }),
     quantity(
         "delivered until caught up",

@@ -64,7 +64,7 @@ pub(crate) async fn read(disk: &dyn Disk, path: &str) -> Result<Option<Producers
             return Ok(None);
         }
         bytes.extend_from_slice(&piece);
-        for entry in bytes[from..].chunks_exact(SNAPSHOT_ENTRY_BYTES).map(decode_entry) {
+        for entry in bytes[from..].as_chunks().0.iter().map(decode_entry) {
             producers.restore(entry.producer_id, Producer::from(&entry));
         }
     }

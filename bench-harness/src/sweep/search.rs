@@ -35,9 +35,7 @@ impl Search {
     /// The next rate to try; `None` once the result is precise enough or the tries are used up.
     pub(super) fn next_rate(&self) -> Option<f64> {
         let next = match (self.good, self.bad) {
-            (Some(good), Some(bad)) => {
-                Some(f64::midpoint(good, bad)).filter(|_| bad - good > good * TOLERANCE)
-            }
+            (Some(good), Some(bad)) => (bad - good > good * TOLERANCE).then_some(f64::midpoint(good, bad)),
             // Rates above the peak are not tried.
             (Some(good), None) => Some(self.peak).filter(|peak| good < *peak),
             (None, Some(bad)) => Some(bad / 2.0).filter(|rate| *rate > self.peak / 1000.0),

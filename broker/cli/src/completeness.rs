@@ -96,7 +96,7 @@ impl Completeness {
         if self.omissions.is_empty() {
             return Err(failure);
         }
-        failure.report();
+        failure.print();
         self.check()
     }
 

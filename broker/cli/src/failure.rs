@@ -58,11 +58,19 @@ impl Failure {
 
     /// Prints the failure to standard error and returns the exit code.
     pub fn report(self) -> ExitCode {
-        let Self::Error { code, text, hint } = self else { return ExitCode::SUCCESS };
-        let hint = hint.map_or_else(String::new, |step| format!("  next: {step}\n"));
+        self.print();
+        match self {
+            Self::BrokenPipe => ExitCode::SUCCESS,
+            Self::Error { code, .. } => ExitCode::from(code),
+        }
+    }
+
+    /// Prints a failure that does not end the command.
+    pub fn print(&self) {
+        let Self::Error { text, hint, .. } = self else { return };
+        let hint = hint.as_ref().map_or_else(String::new, |step| format!("  next: {step}\n"));
         // A failure to write to standard error cannot be reported anywhere.
         let _ = write!(io::stderr().lock(), "{}", printable_lines(&format!("millstream: {text}\n{hint}")));
-        ExitCode::from(code)
     }
 }
 
@@ -71,7 +79,7 @@ pub fn report_all(failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
     let mut failures = failures.into_iter().map(Into::<Failure>::into);
     let Some(last) = failures.next_back() else { return Ok(()) };
     for failure in failures {
-        failure.report();
+        failure.print();
     }
     Err(last)
 }

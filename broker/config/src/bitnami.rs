@@ -142,7 +142,7 @@ impl Additions {
         let has_trust_store = values.given(SSL_TRUSTSTORE_CERTIFICATES).is_some();
         let mut settings = vec![
             ("ssl.client.auth", Some("required".to_owned())),
-            ("ssl.truststore.location", Some(trust_store).filter(|_| !has_trust_store)),
+            ("ssl.truststore.location", (!has_trust_store).then_some(trust_store)),
             ("ssl.key.password", password.clone()),
         ];
         if is_pem {

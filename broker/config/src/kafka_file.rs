@@ -89,9 +89,8 @@ impl Findings {
     ) -> Self {
         let mut findings = Self { path, ..Self::default() };
         for entry in entries {
-            let quote_error = Some(QUOTED).filter(|_| is_honoured(&entry.name) && is_quoted(&entry.text));
-            if let Some(message) = quote_error {
-                problems.push(Problem { origin: entry.value_at, message: message.to_owned() });
+            if is_honoured(&entry.name) && is_quoted(&entry.text) {
+                problems.push(Problem { origin: entry.value_at, message: QUOTED.to_owned() });
                 continue;
             }
             match values.set(&entry.name, &entry.text, entry.value_at.clone()) {

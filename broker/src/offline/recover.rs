@@ -96,7 +96,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return printed;
     }
     for problem in problems {
-        Failure::failed(problem).report();
+        Failure::failed(problem).print();
     }
     Err(Failure::failed("recovery is incomplete; do not start Apache Kafka, and remove no commit log")
         .hint("correct this and run the command again, or start Millstream and stop it"))

@@ -115,7 +115,7 @@ fn read_metadata(dir: &Path, node_id: i32) -> Result<Metadata, Failure> {
     if let Err(why) = Metadata::read(dir, true, &identity.cluster_id) {
         let hint = "the rest of that file is not counted. Unless this is a last write that a crash tore, the \
                     node cannot start with this log: choose another";
-        Failure::failed(format!("warning: {why}")).hint(hint).report();
+        Failure::failed(format!("warning: {why}")).hint(hint).print();
     }
     if metadata.image.offset < 0 {
         let text = format!("the metadata log in {} is empty", dir.display());

@@ -41,14 +41,15 @@ pub(super) fn read(position: u64, stored: &[u8], content: &mut Vec<u8>) {
 }
 
 pub(super) fn stamp(group: &mut [u8], sequence: u32) {
-    for sector in group.chunks_exact_mut(SECTOR_BYTES) {
+    for sector in group.as_chunks_mut::<SECTOR_BYTES>().0 {
         sector[CONTENT_BYTES..].copy_from_slice(&sequence.to_le_bytes());
     }
 }
 
 /// The stamps of the complete sectors in `stored`, which starts at a sector boundary.
 pub(super) fn stamps(stored: &[u8]) -> impl Iterator<Item = u32> {
-    stored.chunks_exact(SECTOR_BYTES).map(|sector| u32::from_le_bytes(bytes_at(sector, CONTENT_BYTES)))
+    let (sectors, _) = stored.as_chunks::<SECTOR_BYTES>();
+    sectors.iter().map(|sector| u32::from_le_bytes(bytes_at(sector, CONTENT_BYTES)))
 }
 
 #[cfg(test)]

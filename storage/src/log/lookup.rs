@@ -365,9 +365,11 @@ pub fn record_in(
     let leader_epoch = batch.leader_epoch();
     if batch.has_log_append_time() {
         let (timestamp, offset) = (batch.max_timestamp(), batch.base_offset().max(from));
-        return Ok(
-            Some(TimestampAndOffset { timestamp, offset, leader_epoch }).filter(|_| query.matches(timestamp))
-        );
+        return Ok(query.matches(timestamp).then_some(TimestampAndOffset {
+            timestamp,
+            offset,
+            leader_epoch,
+        }));
     }
     for record in batch.outlines(decompressor, DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())? {
         let record = record.map_err(|error| error.to_string())?;

@@ -81,7 +81,7 @@ pub(crate) fn fill_header(out: &mut [u8]) {
 }
 
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, Corruption> {
-    Ok(check_snapshot(bytes)?.chunks_exact(SNAPSHOT_ENTRY_BYTES).map(decode_entry).collect())
+    Ok(check_snapshot(bytes)?.as_chunks().0.iter().map(decode_entry).collect())
 }
 
 /// Returns the encoded entries of a valid snapshot.
@@ -116,7 +116,7 @@ pub(crate) fn check_snapshot(bytes: &[u8]) -> Result<&[u8], Corruption> {
     Ok(entries)
 }
 
-pub(crate) fn decode_entry(bytes: &[u8]) -> SnapshotEntry {
+pub(crate) fn decode_entry(bytes: &[u8; SNAPSHOT_ENTRY_BYTES]) -> SnapshotEntry {
     SnapshotEntry {
         producer_id: i64::from_be_bytes(bytes_at(bytes, 0)),
         epoch: i16::from_be_bytes(bytes_at(bytes, 8)),

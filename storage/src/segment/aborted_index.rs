@@ -34,7 +34,7 @@ impl AbortedIndex {
             return Err(Corruption::new(complete_bytes, "incomplete transaction index entry"));
         }
         let mut index = Self { entries: Vec::with_capacity(bytes.len() / ENTRY_BYTES) };
-        for (count, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
+        for (count, entry) in bytes.as_chunks::<ENTRY_BYTES>().0.iter().enumerate() {
             let version = i16::from_be_bytes(bytes_at(entry, 0));
             if version != ABORTED_INDEX_VERSION {
                 return Err(Corruption::new(

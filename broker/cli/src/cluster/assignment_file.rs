@@ -151,7 +151,7 @@ fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
 /// Windows editors start a file with a byte order mark, and PowerShell redirects output as UTF-16.
 fn decode(bytes: &[u8]) -> Result<String, String> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16(&units).map_err(|error| error.to_string())
     };
     match bytes {

@@ -323,7 +323,7 @@ impl<'a> Mover<'a> {
     }
 
     fn report(&self, failure: Failure) {
-        self.progress.suspend(|| failure.report());
+        self.progress.suspend(|| failure.print());
     }
 }
 

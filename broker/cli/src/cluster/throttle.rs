@@ -84,7 +84,7 @@ impl Throttle {
             // A topic that was deleted in the meantime has no settings left to remove.
             Ok(()) | Err(ClientError::NoSuchTopic(_)) => false,
             Err(error) => {
-                Failure::from(error).report();
+                Failure::from(error).print();
                 true
             }
         };

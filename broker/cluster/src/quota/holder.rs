@@ -51,7 +51,7 @@ pub fn find(quotas: &Quotas, of: QuotaType, user: &str, client_id: &str) -> Opti
     };
     let (one, each) = (Some(Some(user)), Some(None));
     // Kafka: client id quotas do not apply to an empty client id.
-    let client = Some(Some(client_id)).filter(|_| !client_id.is_empty());
+    let client = (!client_id.is_empty()).then_some(Some(client_id));
     let by_client = |user, name: Option<Option<&str>>| client.and_then(|_| rate(user, name));
     let limit = |rate, user: &str, client_id: &str| {
         // Client ids can be arbitrarily long, and holders are kept in memory.

@@ -65,7 +65,7 @@ fn text(tag: Tag, data: &[u8]) -> Option<String> {
         }
         Tag::T61String => Some(data.iter().copied().map(char::from).collect()),
         Tag::BmpString => {
-            let units = data.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+            let units = data.as_chunks().0.iter().copied().map(u16::from_be_bytes);
             char::decode_utf16(units).collect::<Result<_, _>>().ok()
         }
         _ => None,

@@ -195,7 +195,7 @@ fn config_result(request: &DescribeConfigsRequest, entry: DescribedConfig) -> De
         synonyms: synonyms.map(synonym).collect(),
         config_type: entry.kind.map_or(0, cluster::setting::Kind::code),
         // Kafka: loggers always have an empty documentation string, even if none was requested.
-        documentation: Some(entry.doc.to_owned())
-            .filter(|_| request.include_documentation || entry.source == Source::BrokerLogger),
+        documentation: (request.include_documentation || entry.source == Source::BrokerLogger)
+            .then(|| entry.doc.to_owned()),
     }
 }

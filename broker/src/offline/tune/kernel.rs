@@ -22,7 +22,7 @@ pub(super) fn show_plan(system: &System, config: &Config, is_json: bool) -> Resu
     for Change { tunable, from, to, reason } in &plan.changes {
         table.row(vec![tunable.to_string(), from.clone(), to.clone(), reason.clone()]);
     }
-    let table = Some(&table).filter(|_| !plan.changes.is_empty());
+    let table = (!plan.changes.is_empty()).then_some(&table);
     let last_line =
         if table.is_some() { "Nothing was changed. --apply makes these changes." } else { NOTHING };
     print(&mut output, table, &plan.notes, last_line)
@@ -78,7 +78,7 @@ fn report(steps: &[Step], notes: &[String], last_line: &str, is_json: bool) -> R
         };
         table.row(vec![tunable.to_string(), from.clone(), to.clone(), result]);
     }
-    print(&mut output, Some(&table).filter(|_| !steps.is_empty()), notes, last_line)
+    print(&mut output, (!steps.is_empty()).then_some(&table), notes, last_line)
 }
 
 fn print(

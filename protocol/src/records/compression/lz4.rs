@@ -149,14 +149,13 @@ fn header_checksum(descriptor: &[u8]) -> u8 {
 /// xxHash, 32 bits, seed 0: the checksum of LZ4 frames.
 fn xxh32(bytes: &[u8]) -> u32 {
     const P: [u32; 5] = [0x9e37_79b1, 0x85eb_ca77, 0xc2b2_ae3d, 0x27d4_eb2f, 0x1656_67b1];
-    let word = |bytes: &[u8]| u32::from_le_bytes(bytes.try_into().expect("four bytes"));
-    let stripes = bytes.chunks_exact(16);
-    let tail = stripes.remainder();
+    let word = |bytes: &[u8; 4]| u32::from_le_bytes(*bytes);
+    let (stripes, tail) = bytes.as_chunks::<16>();
     let mut hash = P[4];
     if bytes.len() >= 16 {
         let mut lanes = [P[0].wrapping_add(P[1]), P[1], 0, 0u32.wrapping_sub(P[0])];
         for stripe in stripes {
-            for (lane, bytes) in lanes.iter_mut().zip(stripe.chunks_exact(4)) {
+            for (lane, bytes) in lanes.iter_mut().zip(stripe.as_chunks().0) {
                 *lane = lane.wrapping_add(word(bytes).wrapping_mul(P[1])).rotate_left(13).wrapping_mul(P[0]);
             }
         }
@@ -167,11 +166,11 @@ fn xxh32(bytes: &[u8]) -> u32 {
             .fold(0, |sum, (lane, rotation)| sum.wrapping_add(lane.rotate_left(rotation)));
     }
     hash = hash.wrapping_add(bytes.len() as u32);
-    let words = tail.chunks_exact(4);
-    for byte_or_word in words.clone() {
-        hash = hash.wrapping_add(word(byte_or_word).wrapping_mul(P[2])).rotate_left(17).wrapping_mul(P[3]);
+    let (words, rest) = tail.as_chunks();
+    for bytes in words {
+        hash = hash.wrapping_add(word(bytes).wrapping_mul(P[2])).rotate_left(17).wrapping_mul(P[3]);
     }
-    for byte in words.remainder() {
+    for byte in rest {
         hash = hash.wrapping_add(u32::from(*byte).wrapping_mul(P[4])).rotate_left(11).wrapping_mul(P[0]);
     }
     hash = (hash ^ hash >> 15).wrapping_mul(P[1]);

@@ -62,7 +62,8 @@ fn a_write_is_limited_and_the_next_continues_in_its_last_block() {
         write(&mut tail, &mut file).unwrap().mark.end,
         BatchBoundary { position: 6_000_060, offset: 60 }
     );
-    assert!(file.chunks_exact(100_001).zip(0..).all(|(batch, at)| batch.iter().all(|it| *it == at)));
+    let (batches, _) = file.as_chunks::<100_001>();
+    assert!(batches.iter().zip(0..).all(|(batch, at)| batch.iter().all(|it| *it == at)));
 }
 
 #[test]

@@ -86,7 +86,7 @@ mod tests {
             let value = TransactionLogValue {
                 producer_epoch: word[..1].parse().unwrap(),
                 transaction_status: status as i8,
-                transaction_partitions: Some(partitions).filter(|_| (1..=3).contains(&status)),
+                transaction_partitions: (1..=3).contains(&status).then_some(partitions),
                 client_transaction_version: if word.contains('k') { 0 } else { 2 },
                 ..Default::default()
             };

@@ -213,7 +213,7 @@ fn a_shutdown_names_the_cached_offsets_that_it_cannot_flush() {
         assert!(run.nodes[0].stop(TIMEOUT));
     });
     let lost: Vec<_> = errors.take("cached-0").into_iter().filter_map(|line| line.lost).collect();
-    assert_eq!(lost, [5..=7]);
+    assert_eq!(lost, std::slice::from_ref(&(5..=7)));
 }
 
 #[test]
