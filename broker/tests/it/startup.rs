@@ -159,8 +159,9 @@ fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     let broker = Server::with_config(&directory, "listeners = 'PLAINTEXT://127.0.0.1:0'\n");
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic("one", 1);
-    let (idle, anonymous) = (broker.resident_bytes(), broker.anonymous_bytes());
-    assert!(anonymous <= 10 << 20, "{} MiB of anonymous memory when idle", anonymous >> 20);
+    let idle = broker.resident_bytes();
+    let allocated_kib = (broker.anonymous_bytes() >> 10) - relocated_kib(&broker);
+    assert!(allocated_kib <= 5632, "{allocated_kib} KiB of heap and stacks when idle");
     // The rest is the executable, of which a build with assertions maps 10 MiB more.
     let idle_mib_max = if broker.output().to_lowercase().contains("unoptimized") {
         75
@@ -175,6 +176,15 @@ fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     assert!(entries < 100, "{entries} files and directories: an unused partition needs none");
     let each = broker.resident_bytes().saturating_sub(idle) / PARTITIONS as u64;
     assert!(each <= 4096, "{each} bytes per empty partition");
+}
+
+/// The anonymous pages of read-only mappings, which the loader has written. They depend on the compiler.
+fn relocated_kib(broker: &Server) -> u64 {
+    let smaps = std::fs::read_to_string(format!("/proc/{}/smaps", broker.pid())).unwrap();
+    let field = |name: &'static str| smaps.lines().filter_map(move |line| line.strip_prefix(name));
+    let anonymous_kib =
+        field("Anonymous:").map(|it| it.trim_end_matches("kB").trim().parse::<u64>().unwrap());
+    anonymous_kib.zip(field("VmFlags:")).filter(|(_, flags)| !flags.contains(" wr")).map(|(kib, _)| kib).sum()
 }
 
 #[test]
