@@ -73,6 +73,32 @@ fn a_violation_names_the_field() {
     }
 }
 
+/// Later versions of `jsonschema-regex` and `referencing` read each of these differently.
+#[test]
+fn stored_schemas_keep_their_meaning() {
+    let open_api = "https://spec.openapis.org/oas/3.1/dialect/base";
+    let dependent = json!({"$id": "http://localhost/x", "properties": {"b": {"$ref": "#/$defs/s"}}});
+    let with_dependency = json!({
+        "$schema": "https://json-schema.org/draft/2020-12/schema",
+        "dependencies": {"a": dependent},
+        "$defs": {"s": {"type": "string"}},
+    });
+    let differing: Vec<_> = [
+        (json!({"pattern": "^[^]]+$"}), json!("abc"), true),
+        (json!({"pattern": "^[^]]+$"}), json!("a]"), false),
+        (json!({"pattern": "^[]a]+$"}), json!("a"), true),
+        (json!({"$schema": open_api, "unevaluatedProperties": false}), json!({"a": 1}), true),
+        (with_dependency, json!({"a": 1, "b": "text"}), true),
+    ]
+    .into_iter()
+    .filter(|(schema, payload, is_valid)| {
+        let parsed = cases::parse(Format::Json, &schema.to_string(), &[]).ok();
+        parsed.map(|it| violation(&it, payload).is_empty()) != Some(*is_valid)
+    })
+    .collect();
+    assert_eq!(differing, []);
+}
+
 #[test]
 fn all_that_is_json_is_validated() {
     let schema =
