@@ -9,7 +9,10 @@ use std::hint::black_box;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mimalloc::sys::{mi_option_arena_purge_immediate_size, mi_option_purge_delay, mi_option_remap_threshold};
+use mimalloc::sys::{
+    mi_option_arena_purge_immediate_size, mi_option_arena_purge_mult, mi_option_purge_delay,
+    mi_option_remap_threshold,
+};
 use reactor::Handle;
 use reactor::log_limit::LogLimit;
 use reactor::runtime::{resident_bytes, spare_bytes};
@@ -57,10 +60,12 @@ impl Purger {
         let has_custom_delay = mimalloc::option_get(mi_option_purge_delay) != DEFAULT_DELAY_MS;
         if !has_custom_delay {
             mimalloc::option_set(mi_option_purge_delay, FALLBACK_DELAY_MS);
-            // Either would have the thread that frees a very large block return it to the kernel.
-            mimalloc::option_set(mi_option_arena_purge_immediate_size, c_long::MAX);
-            mimalloc::option_set(mi_option_remap_threshold, 0);
         }
+        // By default, arenas wait four times the delay.
+        mimalloc::option_set(mi_option_arena_purge_mult, 1);
+        // Either would have the thread that frees a very large block return it to the kernel.
+        mimalloc::option_set(mi_option_arena_purge_immediate_size, c_long::MAX);
+        mimalloc::option_set(mi_option_remap_threshold, 0);
         let pressure = Pressure { limit_bytes, ..Pressure::default() };
         Self { has_custom_delay, started: Instant::now(), pressure, excess_lines: LogLimit::default() }
     }
