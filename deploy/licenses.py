@@ -15,9 +15,12 @@ def cargo(*arguments):
 
 
 def texts(directory):
-    """A crate's license files. Some older crates have none and only name their license."""
+    """A crate's license files, or else those of the library that it bundles. Some crates only name their license."""
     names = ("license", "licence", "copying", "copyright", "notice")
-    files = sorted(path for path in directory.iterdir() if path.is_file() and path.name.lower().startswith(names))
+    for pattern in ("*", "*/*"):
+        files = sorted(path for path in directory.glob(pattern) if path.is_file() and path.name.lower().startswith(names))
+        if files:
+            break
     return [path.read_text(errors="replace").strip() for path in files]
 
 
