@@ -129,7 +129,7 @@ fn path(key: &str) -> Attempt<Path> {
     Path::parse(key).map_err(|error| Failure::permanent(ErrorKind::Unsupported, error.to_string()))
 }
 
-/// Checks a token that will be part of a URL. `object_store` panics on one that is too long.
+/// Checks a token that will be part of a URL, whose length is limited.
 fn bounded(token: String) -> Attempt<String> {
     if token.len() > TOKEN_BYTES_MAX {
         return Err(Failure::permanent(ErrorKind::Unavailable, "a token in the response is too long"));

@@ -36,7 +36,7 @@ impl Signer {
         let credential = self.credentials.get_credential().await.map_err(|error| {
             Failure::transient(ErrorKind::AccessDenied, format!("no credentials: {}", root_cause(&error)))
         })?;
-        // The authorizer panics on what a header cannot hold.
+        // A header cannot hold these.
         if credential.token.iter().chain([&credential.key_id]).any(|text| text.contains(char::is_control)) {
             return Err(Failure::permanent(
                 ErrorKind::AccessDenied,
