@@ -202,6 +202,8 @@ fn config(bootstrap: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config
         .set("bootstrap.servers", bootstrap)
+        // After it bootstraps again, librdkafka 2.16 hangs in `send_offsets_to_transaction`, with Kafka too.
+        .set("metadata.recovery.strategy", "none")
         .set("queue.buffering.max.messages", "1000000")
         .set("retry.backoff.ms", "20")
         .set("retry.backoff.max.ms", "50")
