@@ -39,7 +39,7 @@ jobs:
           SHA256: b1700e1b386c37af31b844749c33b478b7074646af6bd7f399eede47538176a1
         run: |
           curl -fsSL -o /tmp/maven.tar.gz \
-            "https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven/$VERSION/apache-maven-$VERSION-bin.tar.gz"
+            "https://archive.apache.org/dist/maven/maven-3/$VERSION/binaries/apache-maven-$VERSION-bin.tar.gz"
           echo "$SHA256  /tmp/maven.tar.gz" | sha256sum --check
           tar -xzf /tmp/maven.tar.gz -C /opt
           echo "/opt/apache-maven-$VERSION/bin" >> "$GITHUB_PATH"
