@@ -13,6 +13,7 @@ use std::time::Duration;
 use client::Client;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use rustix::process::{Pid, Resource, Signal, WaitOptions, getrlimit, kill_process, setrlimit, waitpid};
+use rustix::thread::disable_transparent_huge_pages;
 use test_support::isolation::run_shared;
 use test_support::polling::wait_until;
 use test_support::prerequisites::skip;
@@ -195,6 +196,8 @@ impl Server {
         let mut command = commands::command(&self.command_line[0]);
         command.args(&self.command_line[1..]).args(&self.arguments);
         command.stdin(Stdio::null()).stdout(banner).stderr(log.expect("the test's directory is writable"));
+        // mimalloc disables them in a test binary, and the broker would inherit that.
+        disable_transparent_huge_pages(false).expect("a process may allow huge pages");
         self.child = Some(command.spawn().expect("the broker's binary starts"));
     }
 
