@@ -86,6 +86,8 @@ copy_libraries() {
       [ ! -e "${library%/*}/$name" ] || install "${library%/*}/$name" "shell${library%/*}/"
     done
   done
+  # The loader finds a library outside its default directories, such as a newer compiler's, only in this list.
+  [ ! -e /etc/ld.so.cache ] || install -D -m644 /etc/ld.so.cache shell/etc/ld.so.cache
 }
 
 # This machine's bash and basic tools, so that the image builds without a registry.

@@ -19,11 +19,11 @@ builds() {
     [ "$(podman inspect -f '{{.User}} {{.Config.Entrypoint}}' millstream)" = '65532:65532 [/usr/bin/millstream]' ]
 }
 
-# A dynamically linked binary needs its libraries, which an image from scratch lacks.
+# A dynamically linked binary needs its libraries and the loader's list of them, which an image from scratch lacks.
 without_shell() {
   local base=scratch
   if ldd "$MILLSTREAM_BIN" | grep -q '=>'; then
-    ldd "$MILLSTREAM_BIN" | grep -o '/[^ ]*' | tar --dereference -cf "$scratch/libraries.tar" --files-from=- && podman import -q "$scratch/libraries.tar" base || return
+    ldd "$MILLSTREAM_BIN" | grep -o '/[^ ]*' | tar --dereference -cf "$scratch/libraries.tar" /etc/ld.so.cache --files-from=- && podman import -q "$scratch/libraries.tar" base || return
     base=localhost/base
   fi
   podman build --build-arg "BASE=$base" -t minimal -f "$here/../container/Containerfile" "$scratch/package/image" &&
