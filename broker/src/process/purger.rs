@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use mimalloc::sys::{
     mi_option_arena_purge_immediate_size, mi_option_arena_purge_mult, mi_option_purge_delay,
-    mi_option_remap_threshold,
+    mi_option_remap_threshold, mi_option_t,
 };
 use reactor::Handle;
 use reactor::log_limit::LogLimit;
@@ -21,6 +21,14 @@ use server::queries::{self, MemorySample};
 const DEFAULT_DELAY_MS: c_long = 1000;
 /// Other threads purge only if this one has not run for so long.
 const FALLBACK_DELAY_MS: c_long = 10_000;
+/// Each allocator option with its default, and the value that replaces the default.
+const OPTIONS: [(mi_option_t, c_long, c_long); 4] = [
+    (mi_option_purge_delay, DEFAULT_DELAY_MS, FALLBACK_DELAY_MS),
+    (mi_option_arena_purge_mult, 4, 1),
+    // With these sizes in KiB, the thread that frees a very large block would return it to the kernel.
+    (mi_option_arena_purge_immediate_size, 32 << 10, c_long::MAX),
+    (mi_option_remap_threshold, 32 << 10, 0),
+];
 const INTERVAL: Duration = Duration::from_millis(DEFAULT_DELAY_MS as u64);
 /// Free and spare memory are checked again before they can be used up at this many bytes per second.
 const GROWTH_RATE: f64 = 2e9;
@@ -58,14 +66,12 @@ impl Purger {
     /// Call before any thread is started.
     pub(super) fn new(limit_bytes: usize) -> Self {
         let has_custom_delay = mimalloc::option_get(mi_option_purge_delay) != DEFAULT_DELAY_MS;
-        if !has_custom_delay {
-            mimalloc::option_set(mi_option_purge_delay, FALLBACK_DELAY_MS);
+        for (option, default, value) in OPTIONS {
+            // Any other value is from the operator's `MIMALLOC_*` variable.
+            if mimalloc::option_get(option) == default {
+                mimalloc::option_set(option, value);
+            }
         }
-        // By default, arenas wait four times the delay.
-        mimalloc::option_set(mi_option_arena_purge_mult, 1);
-        // Either would have the thread that frees a very large block return it to the kernel.
-        mimalloc::option_set(mi_option_arena_purge_immediate_size, c_long::MAX);
-        mimalloc::option_set(mi_option_remap_threshold, 0);
         let pressure = Pressure { limit_bytes, ..Pressure::default() };
         Self { has_custom_delay, started: Instant::now(), pressure, excess_lines: LogLimit::default() }
     }
@@ -172,8 +178,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_purge_delay_has_this_default() {
-        assert_eq!(mimalloc::option_get(mi_option_purge_delay), DEFAULT_DELAY_MS);
+    fn only_default_allocator_options_are_replaced() {
+        assert!(!Purger::new(0).has_custom_delay);
+        for (option, _, value) in OPTIONS {
+            assert_eq!(mimalloc::option_get(option), value, "option {option} has another default");
+            mimalloc::option_set(option, 7);
+        }
+        assert!(Purger::new(0).has_custom_delay);
+        assert_eq!(OPTIONS.map(|(option, ..)| mimalloc::option_get(option)), [7; 4]);
     }
 
     #[test]
