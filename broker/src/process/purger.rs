@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use mimalloc::sys::{
     mi_option_arena_purge_immediate_size, mi_option_arena_purge_mult, mi_option_purge_delay,
-    mi_option_remap_threshold, mi_option_t,
+    mi_option_remap_threshold, mi_option_set_default, mi_option_t,
 };
 use reactor::Handle;
 use reactor::log_limit::LogLimit;
@@ -21,13 +21,14 @@ use server::queries::{self, MemorySample};
 const DEFAULT_DELAY_MS: c_long = 1000;
 /// Other threads purge only if this one has not run for so long.
 const FALLBACK_DELAY_MS: c_long = 10_000;
-/// Each allocator option with its default, and the value that replaces the default.
-const OPTIONS: [(mi_option_t, c_long, c_long); 4] = [
-    (mi_option_purge_delay, DEFAULT_DELAY_MS, FALLBACK_DELAY_MS),
-    (mi_option_arena_purge_mult, 4, 1),
-    // With these sizes in KiB, the thread that frees a very large block would return it to the kernel.
-    (mi_option_arena_purge_immediate_size, 32 << 10, c_long::MAX),
-    (mi_option_remap_threshold, 32 << 10, 0),
+/// The allocator's options, unless the operator's `MIMALLOC_*` variables set them.
+const OPTIONS: [(mi_option_t, c_long); 4] = [
+    (mi_option_purge_delay, FALLBACK_DELAY_MS),
+    // Otherwise arenas wait four times the delay.
+    (mi_option_arena_purge_mult, 1),
+    // Either would have the thread that frees a very large block return it to the kernel.
+    (mi_option_arena_purge_immediate_size, c_long::MAX),
+    (mi_option_remap_threshold, 0),
 ];
 const INTERVAL: Duration = Duration::from_millis(DEFAULT_DELAY_MS as u64);
 /// Free and spare memory are checked again before they can be used up at this many bytes per second.
@@ -66,10 +67,11 @@ impl Purger {
     /// Call before any thread is started.
     pub(super) fn new(limit_bytes: usize) -> Self {
         let has_custom_delay = mimalloc::option_get(mi_option_purge_delay) != DEFAULT_DELAY_MS;
-        for (option, default, value) in OPTIONS {
-            // Any other value is from the operator's `MIMALLOC_*` variable.
-            if mimalloc::option_get(option) == default {
-                mimalloc::option_set(option, value);
+        for (option, value) in OPTIONS {
+            #[expect(unsafe_code, reason = "the mimalloc crate has no safe wrapper for this")]
+            // SAFETY: it accepts any arguments, and only stores an atomic integer.
+            unsafe {
+                mi_option_set_default(option, value);
             }
         }
         let pressure = Pressure { limit_bytes, ..Pressure::default() };
@@ -178,14 +180,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_default_allocator_options_are_replaced() {
+    fn allocator_options_that_were_set_are_kept_even_at_their_default() {
+        let values = || OPTIONS.map(|(option, _)| mimalloc::option_get(option));
+        let defaults = values();
         assert!(!Purger::new(0).has_custom_delay);
-        for (option, _, value) in OPTIONS {
-            assert_eq!(mimalloc::option_get(option), value, "option {option} has another default");
-            mimalloc::option_set(option, 7);
+        assert_eq!(values(), OPTIONS.map(|(_, value)| value));
+        // The allocator treats a variable like this call.
+        for ((option, _), default) in OPTIONS.into_iter().zip(defaults) {
+            mimalloc::option_set(option, default);
         }
-        assert!(Purger::new(0).has_custom_delay);
-        assert_eq!(OPTIONS.map(|(option, ..)| mimalloc::option_get(option)), [7; 4]);
+        Purger::new(0);
+        assert_eq!(values(), defaults);
     }
 
     #[test]
