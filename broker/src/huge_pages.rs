@@ -35,10 +35,13 @@ unsafe extern "C" fn __wrap_mmap(
     }
 }
 
-/// Ignores mimalloc's request. Undoing it later would also undo a setting that the process has inherited.
+/// Ignores mimalloc's request, unless it is the operator's. Undoing it later would also undo a setting that
+/// the process has inherited.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_prctl(option: c_int, a: c_ulong, b: c_ulong, c: c_ulong, d: c_ulong) -> c_int {
-    if option == libc::PR_SET_THP_DISABLE {
+    // SAFETY: the name is a C string. The result is not dereferenced, and no other thread exists before `main`.
+    if option == libc::PR_SET_THP_DISABLE && unsafe { libc::getenv(c"MIMALLOC_ALLOW_THP".as_ptr()) }.is_null()
+    {
         return 0;
     }
     // SAFETY: on x86-64 and arm64, Linux passes these in registers, whether or not the call is variadic.

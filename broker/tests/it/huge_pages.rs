@@ -18,6 +18,15 @@ fn the_heap_refuses_huge_pages_but_the_process_may_still_request_them() {
     // Only the allocator reserves a gibibyte at a time.
     let heap: Vec<_> = sizes_kib.zip(field("VmFlags:")).filter(|(kib, _)| *kib > 512 << 10).collect();
     assert!(!heap.is_empty() && heap.iter().all(|(_, flags)| flags.contains(" nh")), "{heap:?}");
-    let status = fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
-    assert!(!status.contains("THP_enabled:\t0"), "{status}");
+    assert!(may_request_huge_pages(&broker));
+}
+
+#[test]
+fn the_allocators_variable_disables_huge_pages_for_the_process() {
+    let wrapper = ["sh", "-c", "MIMALLOC_ALLOW_THP=0 exec \"$@\""].map(str::to_owned);
+    assert!(!may_request_huge_pages(&Server::start_wrapped("no-huge-pages", &wrapper, &["--shards", "1"])));
+}
+
+fn may_request_huge_pages(broker: &Server) -> bool {
+    !fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap().contains("THP_enabled:\t0")
 }
