@@ -18,7 +18,6 @@ use reactor::log_limit::LogLimit;
 use reactor::runtime::{resident_bytes, spare_bytes};
 use server::queries::{self, MemorySample};
 
-const DEFAULT_DELAY_MS: c_long = 1000;
 /// Other threads purge only if this one has not run for so long.
 const FALLBACK_DELAY_MS: c_long = 10_000;
 /// The allocator's options, unless the operator's `MIMALLOC_*` variables set them.
@@ -30,7 +29,7 @@ const OPTIONS: [(mi_option_t, c_long); 4] = [
     (mi_option_arena_purge_immediate_size, c_long::MAX),
     (mi_option_remap_threshold, 0),
 ];
-const INTERVAL: Duration = Duration::from_millis(DEFAULT_DELAY_MS as u64);
+const INTERVAL: Duration = Duration::from_secs(1);
 /// Free and spare memory are checked again before they can be used up at this many bytes per second.
 const GROWTH_RATE: f64 = 2e9;
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -66,7 +65,7 @@ struct Pressure {
 impl Purger {
     /// Call before any thread is started.
     pub(super) fn new(limit_bytes: usize) -> Self {
-        let has_custom_delay = mimalloc::option_get(mi_option_purge_delay) != DEFAULT_DELAY_MS;
+        let initial_delay_ms = mimalloc::option_get(mi_option_purge_delay);
         for (option, value) in OPTIONS {
             #[expect(unsafe_code, reason = "the mimalloc crate has no safe wrapper for this")]
             // SAFETY: it accepts any arguments, and only stores an atomic integer.
@@ -74,6 +73,7 @@ impl Purger {
                 mi_option_set_default(option, value);
             }
         }
+        let has_custom_delay = mimalloc::option_get(mi_option_purge_delay) == initial_delay_ms;
         let pressure = Pressure { limit_bytes, ..Pressure::default() };
         Self { has_custom_delay, started: Instant::now(), pressure, excess_lines: LogLimit::default() }
     }
@@ -189,7 +189,7 @@ mod tests {
         for ((option, _), default) in OPTIONS.into_iter().zip(defaults) {
             mimalloc::option_set(option, default);
         }
-        Purger::new(0);
+        assert!(Purger::new(0).has_custom_delay);
         assert_eq!(values(), defaults);
     }
 
