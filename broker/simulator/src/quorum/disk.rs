@@ -113,6 +113,11 @@ impl Disk {
         self.voters_after(self.log.len())
     }
 
+    /// The voters before the log's latest change of them.
+    pub(super) fn previous_voters(&self) -> Vec<ReplicaKey> {
+        self.voters_after(self.log.iter().rposition(|batch| batch.has_voters_record).unwrap_or(0))
+    }
+
     /// How many batches lie below an offset.
     pub(super) fn batches_below(&self, offset: i64) -> usize {
         let count = self.log.partition_point(|batch| batch.end_offset <= offset);

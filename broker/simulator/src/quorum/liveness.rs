@@ -44,14 +44,15 @@ impl World {
     }
 
     /// Without pre-votes, a removed voter that is in a later epoch than the leader, and knows none of the
-    /// current voters, cannot follow until they reach that epoch.
+    /// current voters, cannot follow until they reach that epoch. It may have the record of its removal: after
+    /// a restart, it does not know that this was committed.
     fn has_stranded_node(&self) -> bool {
         let Some(leader) = self.established_leader() else { return false };
         self.nodes.iter().any(|node| {
             let known = node.disk.voters();
             let is_current = |it: &ReplicaKey| leader.voters().iter().any(|voter| it.names(key(voter)));
             node.disk.election.epoch > leader.leadership().epoch
-                && known.iter().any(|it| it.names(node.disk.key))
+                && known.iter().chain(&node.disk.previous_voters()).any(|it| it.names(node.disk.key))
                 && !known.iter().any(is_current)
         })
     }
