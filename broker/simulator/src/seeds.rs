@@ -180,12 +180,6 @@ fn a_candidate_that_cannot_win_does_not_outrun_one_that_can() {
     quorum::run(33305, false);
 }
 
-/// It restarts with the record of its removal, and all the other voters that it knows are then removed too.
-#[test]
-fn a_removed_voter_that_is_stranded_without_pre_votes_breaks_no_invariant() {
-    quorum::run(8_131_191_959_423_402, false);
-}
-
 #[test]
 #[ignore = "slow"]
 fn quorum_seeds_reach_every_fault_and_transition() {

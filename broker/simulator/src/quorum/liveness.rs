@@ -18,7 +18,7 @@ impl World {
         self.stop_faults();
         if !self.has_pre_votes() && self.has_stranded_node() {
             self.coverage.stranded_runs += 1;
-            return;
+            return self.await_commit();
         }
         self.check_recovery();
         self.check_failover();
@@ -55,6 +55,16 @@ impl World {
                 && known.iter().chain(&node.disk.previous_voters()).any(|it| it.names(node.disk.key))
                 && !known.iter().any(is_current)
         })
+    }
+
+    fn await_commit(&mut self) {
+        let deadline_ms = self.now_ms + RECOVERY_TIMEOUTS_MAX * self.plan.timeouts.fetch_ms;
+        let committed = self.history.committed.len();
+        while self.history.committed.len() == committed {
+            assert!(self.now_ms < deadline_ms, "liveness: the quorum commits without its stranded nodes");
+            self.propose(0);
+            self.run_for(self.plan.timeouts.fetch_ms / 4);
+        }
     }
 
     fn check_recovery(&mut self) {
@@ -157,5 +167,16 @@ impl World {
         if self.lost_disk.is_some() {
             self.coverage.count(Reached::LostDiskReplaced);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::quorum::explore;
+
+    /// It restarts with the record of its removal, and the only voter that it knows is then removed too.
+    #[test]
+    fn the_quorum_commits_beside_a_stranded_voter_that_knows_of_its_removal() {
+        assert_eq!(explore(8_131_191_959_423_402, false).stranded_runs, 1);
     }
 }
