@@ -73,6 +73,7 @@ impl Purger {
                 mi_option_set_default(option, value);
             }
         }
+        // A new default has no effect on an option that is set.
         let has_custom_delay = mimalloc::option_get(mi_option_purge_delay) == initial_delay_ms;
         let pressure = Pressure { limit_bytes, ..Pressure::default() };
         Self { has_custom_delay, started: Instant::now(), pressure, excess_lines: LogLimit::default() }
