@@ -1,14 +1,17 @@
 //! What a start prints and opens: actual ports for port 0, per-core listeners, and the lock that allows one
 //! broker per directory.
 
+use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::PathBuf;
 
 use protocol::messages::{
     DescribeActivityRequest, DescribeActivityResponse, DescribeClusterRequest, DescribeClusterResponse,
     MetadataRequest, MetadataResponse,
 };
 use protocol::records::compression::Codec;
-use test_broker::commands::run;
+use rustix::fs::{Advice, fadvise};
+use test_broker::commands::{binary, command, run};
 use test_broker::http::Http;
 use test_broker::server::{Server, expect_refusal};
 use test_support::isolation::run_alone;
@@ -156,7 +159,8 @@ fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     const PARTITIONS: i32 = 5000;
     run_alone();
     let directory = TestDir::new("small");
-    let broker = Server::with_config(&directory, "listeners = 'PLAINTEXT://127.0.0.1:0'\n");
+    let settings = "listeners = 'PLAINTEXT://127.0.0.1:0'\n";
+    let broker = Server::prepare_config(&uncached_binary(&directory), &directory, settings).started();
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic("one", 1);
     let idle = broker.resident_bytes();
@@ -176,6 +180,18 @@ fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     assert!(entries < 100, "{entries} files and directories: an unused partition needs none");
     let each = broker.resident_bytes().saturating_sub(idle) / PARTITIONS as u64;
     assert!(each <= 4096, "{each} bytes per empty partition");
+}
+
+/// A copy of the binary that is not in the page cache, as after a boot. A cached file can be in large folios,
+/// which are mapped whole, so the resident size would vary by 20 MiB with how the file was last read.
+fn uncached_binary(directory: &TestDir) -> PathBuf {
+    let path = directory.join("millstream");
+    // If this process wrote it, another thread's child could inherit the open file and make `exec` fail.
+    assert!(command("cp").arg(binary()).arg(&path).status().unwrap().success());
+    let file = File::open(&path).unwrap();
+    file.sync_all().unwrap();
+    fadvise(&file, 0, None, Advice::DontNeed).unwrap();
+    path
 }
 
 /// The anonymous pages of read-only mappings, which the loader has written. They depend on the compiler.
