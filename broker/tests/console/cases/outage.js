@@ -30,8 +30,9 @@ export default async function () {
 
   await check('Cores names the missing broker', async () => {
     await tab.link('Cores').click();
+    // The previous page has the same warning.
+    await becomes(() => tab.page.locator('.tile').count(), 4);
     await becomes(() => tab.text('.notice.warning'), /broker 3/);
-    assert.equal(await tab.page.locator('.tile').count(), 4);
   });
 
   await check('without its broker, a page marks its data as old', async () => {
