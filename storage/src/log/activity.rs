@@ -17,6 +17,8 @@ pub(super) enum Activity {
     Open,
     /// The lease is taken or released.
     Lease,
+    /// The leader epoch file is replaced. Two writers would share its temporary file.
+    SaveEpochs,
     Maintenance,
     Compact,
     /// Compaction is replacing segments. No segment is removed from the log meanwhile.
@@ -39,7 +41,7 @@ struct Exclusions {
 impl Activity {
     const fn exclusions(self) -> Exclusions {
         use Activity::{
-            Close, Compact, Flush, Lease, Maintenance, Open, Replace, Swap, Sync, Truncate, Write,
+            Close, Compact, Flush, Lease, Maintenance, Open, Replace, SaveEpochs, Swap, Sync, Truncate, Write,
         };
         let (blocked_by, waits_for): (&[Self], &[Self]) = match self {
             Flush => (&[Flush], &[]),
@@ -47,6 +49,7 @@ impl Activity {
             Sync => (&[Sync], &[]),
             Open => (&[Open], &[]),
             Lease => (&[Lease], &[]),
+            SaveEpochs => (&[SaveEpochs], &[]),
             Maintenance => (&[Maintenance, Truncate, Close], &[]),
             Compact => (&[Compact, Truncate, Close], &[]),
             Replace => (&[Replace], &[]),

@@ -10,7 +10,7 @@ impl Log {
     /// Records that the segments before `offset` are being deleted. The caller fsyncs the directory.
     pub(super) async fn record_deletion(&self, offset: i64) -> Result<(), Error> {
         // The epochs' own job reports a failure.
-        if !self.state.borrow().epochs_changed || self.save_epochs(&self.syncer()).await.is_ok() {
+        if self.save_epochs(&self.syncer()).await.is_ok() {
             return Ok(());
         }
         let marked = self.state.borrow().deletions.marker();

@@ -75,6 +75,11 @@ impl Log {
         self.trim_before(base_offset).await?;
         self.sync_durable().await?;
         self.create_directory_unsynced(syncer).await?;
+        if self.state.borrow().segments.get(1).is_some_and(|second| second.base_offset == base_offset) {
+            // Order: with a second file, only the epochs show where a log without a catalogue entry starts
+            // (`missing.rs`). A failure must not stop appends; the epochs' own job reports it.
+            let _ = self.save_epochs(syncer).await;
+        }
         let path = self.path(base_offset, SegmentFile::Log);
         let failed = |error| Error::io(&path, error);
         let file =

@@ -93,9 +93,7 @@ impl Log {
         }
         let snapshot = self.write_last_snapshot(syncer).await?;
         self.save_tiered_marker().await?;
-        if self.state.borrow().epochs_changed {
-            self.save_epochs(syncer).await?;
-        }
+        self.save_epochs(syncer).await?;
         Ok(snapshot)
     }
 

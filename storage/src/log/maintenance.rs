@@ -211,9 +211,14 @@ impl Log {
         }
     }
 
+    /// Brings the leader epoch file up to date, which may only mean waiting for another task's save.
     pub(super) async fn save_epochs(&self, syncer: &Syncer<'_>) -> Result<(), Error> {
+        let _saving = self.start(Activity::SaveEpochs).await?;
         let entries = {
             let mut state = self.state.borrow_mut();
+            if !state.epochs_changed {
+                return Ok(());
+            }
             (state.epochs_changed, state.lacks_epoch_file) = (false, false);
             print_epochs(state.epochs.entries())
         };

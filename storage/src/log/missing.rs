@@ -118,8 +118,8 @@ impl Log {
         Ok(Some(start..first))
     }
 
-    /// The epochs begin at the log start offset. Unlike the catalogue, their file is saved before a segment
-    /// is deleted.
+    /// The epochs begin at the log start offset. Unlike the catalogue, their file is saved before the second
+    /// segment is created, and before a segment is deleted.
     async fn saved_epochs(&self, known: &Entry) -> Result<LeaderEpochs, Error> {
         let directory = self.dir.directory();
         let path = format!("{directory}/{LEADER_EPOCHS}");

@@ -126,9 +126,7 @@ impl Log {
     /// Saves what recovery could otherwise only derive from the segments below `offset`.
     async fn save_state_below(&self, offset: i64) -> Result<(), Error> {
         self.save_tiered_marker().await?;
-        if self.state.borrow().epochs_changed {
-            self.save_epochs(&self.syncer()).await?;
-        }
+        self.save_epochs(&self.syncer()).await?;
         self.save_snapshot(offset).await?;
         if self.stored_snapshot(offset).await?.is_none() {
             self.write_snapshot(offset, self.rebuild_snapshot(offset).await?).await?;

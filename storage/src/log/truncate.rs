@@ -307,14 +307,14 @@ impl Log {
     /// Kafka: also removes an epoch that starts at the log end offset. Its leader never wrote in it, and the
     /// next leader's batches at that offset may have an older epoch.
     async fn truncate_epochs(&self, syncer: &Syncer<'_>) -> Result<(), Error> {
-        let needs_save = {
+        let is_on_disk = {
             let mut state = self.state.borrow_mut();
             let end_offset = state.end.offset();
             state.epochs_changed |= state.epochs.truncate_end(end_offset);
-            state.epochs_changed && state.is_on_disk()
+            state.is_on_disk()
         };
         // Order: save now, because recovery trusts the file over the batches that are appended next.
-        if needs_save { self.save_epochs(syncer).await } else { Ok(()) }
+        if is_on_disk { self.save_epochs(syncer).await } else { Ok(()) }
     }
 }
 

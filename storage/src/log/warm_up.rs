@@ -42,8 +42,8 @@ impl Log {
         }
     }
 
-    /// Order: take this before the activities `Open`, `Lease`, `Write` and `Sync`, and after all others. A
-    /// slot's holder could otherwise wait for a task that waits for a slot.
+    /// Order: take this before the activities `Open`, `Lease`, `SaveEpochs`, `Write` and `Sync`, and after all
+    /// others. A slot's holder could otherwise wait for a task that waits for a slot.
     pub(super) async fn bulk_syncer(&self, rank: Rank) -> Syncer<'_> {
         Syncer::in_bulk(&*self.disk, self.bulk.as_ref(), rank).await
     }

@@ -12,7 +12,7 @@ use storage::log::{Log, LogConfig};
 use storage::retention::Limits;
 use test_support::seeds::seeds;
 
-use crate::support::world::{World, batch, of_producer};
+use crate::support::world::{TOPIC_ID, World, batch, of_producer, stamp};
 
 const DELAY_MS: i64 = 60_000;
 
@@ -225,6 +225,35 @@ fn remove_by_hand(world: &World, base_offset: i64) {
     let disk = world.disk.clone();
     let path = format!("topic-3/{base_offset:020}.log");
     world.executor.block_on(async move { disk.remove(&path).await }).unwrap();
+}
+
+/// No catalogue lists the log, and maintenance competes with the roll. A follower's log may start late.
+#[test]
+fn a_new_logs_first_segment_is_missed_after_a_crash_at_any_step_of_its_first_roll() {
+    let mut rolls = 0;
+    for (steps, start) in (0..100).flat_map(|steps| [(steps, 0), (steps, 50)]) {
+        let world = World::with(steps, config());
+        let log = world.open(None);
+        if start > 0 {
+            world.executor.block_on(log.restart_at(start)).unwrap();
+        }
+        for _ in 0..3 {
+            log.append(&batch(1, 700, 0), stamp(), 0).unwrap();
+        }
+        world.executor.block_on(log.flush());
+        log.append(&batch(1, 700, 0), stamp(), 0).unwrap();
+        world.executor.spawn(log.flush());
+        world.executor.spawn(log.maintain());
+        world.executor.run_for(steps);
+        let world = world.crashed(steps);
+        if files(&world, ".log").len() == 2 {
+            rolls += 1;
+            remove_by_hand(&world, start);
+            let unlisted = Entry { topic_id: TOPIC_ID.0, ..Entry::default() };
+            assert_eq!(open_and_find_missing(&world, unlisted).1, Some(start..start + 3), "{steps} steps");
+        }
+    }
+    assert!((1..200).contains(&rolls), "crashes fall before and after the roll");
 }
 
 #[test]
