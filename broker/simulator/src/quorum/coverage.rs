@@ -56,7 +56,7 @@ impl fmt::Display for Coverage {
         for (reached, count) in ALL.iter().zip(self.counts) {
             writeln!(f, "{count:>12} {reached:?}")?;
         }
-        writeln!(f, "{} runs stranded a removed voter, and only had to commit again", self.stranded_runs)?;
+        writeln!(f, "{} runs stranded a removed voter, and recovered without it", self.stranded_runs)?;
         write!(f, "the slowest failover took {} ms", self.failover_max_ms)
     }
 }

@@ -13,14 +13,22 @@ const HANDOVER_MAX_MS: u64 = 300;
 /// The time to recover, in fetch timeouts.
 const RECOVERY_TIMEOUTS_MAX: u64 = 40;
 
+/// The nodes that have to follow the leader.
+#[derive(Clone, Copy, PartialEq)]
+enum Followers {
+    All,
+    /// A stranded node's later epoch spreads to the observers that ask it for the leader.
+    NotAhead,
+}
+
 impl World {
     pub(super) fn check_liveness(&mut self) {
         self.stop_faults();
         if !self.has_pre_votes() && self.has_stranded_node() {
             self.coverage.stranded_runs += 1;
-            return self.await_commit();
+            return self.check_recovery(Followers::NotAhead);
         }
-        self.check_recovery();
+        self.check_recovery(Followers::All);
         self.check_failover();
     }
 
@@ -57,27 +65,17 @@ impl World {
         })
     }
 
-    fn await_commit(&mut self) {
-        let deadline_ms = self.now_ms + RECOVERY_TIMEOUTS_MAX * self.plan.timeouts.fetch_ms;
-        let committed = self.history.committed.len();
-        while self.history.committed.len() == committed {
-            assert!(self.now_ms < deadline_ms, "liveness: the quorum commits without its stranded nodes");
-            self.propose(0);
-            self.run_for(self.plan.timeouts.fetch_ms / 4);
-        }
-    }
-
-    fn check_recovery(&mut self) {
-        self.await_agreement();
+    fn check_recovery(&mut self, followers: Followers) {
+        self.await_agreement(followers);
         let committed = self.history.committed.len();
         self.propose(0);
-        self.await_agreement();
+        self.await_agreement(followers);
         assert!(self.history.committed.len() > committed, "the recovered quorum commits");
     }
 
-    fn await_agreement(&mut self) {
+    fn await_agreement(&mut self, followers: Followers) {
         let deadline_ms = self.now_ms + RECOVERY_TIMEOUTS_MAX * self.plan.timeouts.fetch_ms;
-        while let Err(missing) = self.check_agreement() {
+        while let Err(missing) = self.check_agreement(followers) {
             assert!(self.now_ms < deadline_ms, "liveness: {missing}");
             if self.nodes.iter().filter_map(Node::quorum).all(|it| it.kraft_version() == 0) {
                 self.upgrade(0);
@@ -86,12 +84,15 @@ impl World {
         }
     }
 
-    fn check_agreement(&self) -> Result<(), &'static str> {
+    fn check_agreement(&self, followers: Followers) -> Result<(), &'static str> {
         let require = |holds: bool, what| if holds { Ok(()) } else { Err(what) };
         let leader = self.established_leader().ok_or("a leader commits")?;
         require(leader.kraft_version() == 1 || !self.can_upgrade(), "a static quorum can be upgraded")?;
         for node in &self.nodes {
             let quorum = node.quorum().ok_or("every node runs")?;
+            if followers == Followers::NotAhead && quorum.leadership().epoch > leader.leadership().epoch {
+                continue;
+            }
             let [own, leaders] =
                 [quorum, leader].map(|it| (it.leadership().epoch, it.leadership().leader_id));
             require(own == leaders, "every node follows the leader")?;
@@ -163,7 +164,7 @@ impl World {
             }
             self.coverage.count(Reached::AutoJoin);
         }
-        self.await_agreement();
+        self.await_agreement(Followers::All);
         if self.lost_disk.is_some() {
             self.coverage.count(Reached::LostDiskReplaced);
         }
@@ -176,7 +177,7 @@ mod tests {
 
     /// It restarts with the record of its removal, and the only voter that it knows is then removed too.
     #[test]
-    fn the_quorum_commits_beside_a_stranded_voter_that_knows_of_its_removal() {
+    fn the_quorum_recovers_beside_a_stranded_voter_that_knows_of_its_removal() {
         assert_eq!(explore(8_131_191_959_423_402, false).stranded_runs, 1);
     }
 }
