@@ -256,10 +256,10 @@ impl OpenDir {
         let cache = Rc::new(TailCache::new(0));
         let log = Log::open(self.disk.clone(), dir.clone(), layout.config(dir), entry.clone(), cache, now_ms)
             .await?;
-        if let Some(entry) = entry {
-            // Otherwise closing the log would record its missing segments as deleted.
-            log.reinstate_missing_start(&entry, 0).await?;
-        }
+        let entry = entry.unwrap_or_else(|| Entry { topic_id: dir.topic_id.0, ..Entry::default() });
+        // Otherwise closing the log would record its missing segments as deleted. Whether retention or compaction
+        // explains them is for the next start to decide, which knows the topic's policy.
+        log.reinstate_missing_start(&entry, 0, false).await?;
         let end_offset = log.end_offset();
         let losses = log.replay_with(loader, &replay.leftover, earlier, now_ms).await?;
         let is_corruption = |loss: &&Loss| !matches!(loss.cause, LossCause::Discarded(_));

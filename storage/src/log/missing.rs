@@ -72,12 +72,14 @@ impl Log {
 
     /// Recovery starts a log at its first file. This takes back the earlier segments of `known` that nothing
     /// has deleted, as if their files had vanished while the log was open, and returns their offsets. Call it
-    /// right after opening. Records below `expired_offset` count as deleted.
+    /// right after opening. Records below `expired_offset` count as deleted, and so do those that `known` does not
+    /// list if the log `is_compacted`.
     #[doc(hidden)]
     pub async fn reinstate_missing_start(
         &self,
         known: &Entry,
         expired_offset: i64,
+        is_compacted: bool,
     ) -> Result<Option<Range<i64>>, Error> {
         let first = self.state.borrow().segments[0].base_offset;
         let absent = &known.segments[..known.segments.partition_point(|it| it.base_offset < first)];
@@ -104,7 +106,7 @@ impl Log {
         let mut missing: Vec<_> = missing.iter().map(Segment::of_entry).collect();
         if missing.iter().all(|it| it.bytes == 0) {
             // Unless the catalogue lists their records, an empty segment stands for them. It expires with the next.
-            if self.config().is_compacted || !is_hole(&(start..first)) {
+            if is_compacted || !is_hole(&(start..first)) {
                 return Ok(None);
             }
             let timestamp =
@@ -119,7 +121,7 @@ impl Log {
     }
 
     /// The epochs begin at the log start offset. Unlike the catalogue, their file is saved before the second
-    /// segment is created, and before a segment is deleted.
+    /// segment is created, and before a segment is deleted, if the disk allows.
     async fn saved_epochs(&self, known: &Entry) -> Result<LeaderEpochs, Error> {
         let directory = self.dir.directory();
         let path = format!("{directory}/{LEADER_EPOCHS}");

@@ -192,7 +192,7 @@ fn delay_is_skipped_when_the_disk_is_full() {
 fn open_and_find_missing(world: &World, known: Entry) -> (Rc<Log>, Option<Range<i64>>) {
     let log = world.open(Some(known.clone()));
     world.executor.block_on(async move {
-        let missing = log.reinstate_missing_start(&known, 0).await.unwrap();
+        let missing = log.reinstate_missing_start(&known, 0, false).await.unwrap();
         (log, missing)
     })
 }

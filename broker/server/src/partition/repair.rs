@@ -174,7 +174,9 @@ impl Partition {
             return Ok(None);
         }
         let known = known.unwrap_or_else(|| Entry { topic_id: self.dir.topic_id.0, ..Entry::default() });
-        let missing = log.reinstate_missing_start(&known, self.start_after_retention(&known)).await?;
+        let expired_offset = self.start_after_retention(&known);
+        let missing =
+            log.reinstate_missing_start(&known, expired_offset, self.log_config().is_compacted).await?;
         let Some(missing) = missing else { return Ok(None) };
         tracing::error!(partition = %self.dir, first_offset = missing.start, last_offset = missing.end - 1, "the oldest segment files are missing");
         Ok(Some(missing.end))

@@ -50,7 +50,7 @@ fn delete_before(server: &Server, offset: i64) {
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
-fn remove_catalogues(data: &Path) {
+pub(super) fn remove_catalogues(data: &Path) {
     for entry in fs::read_dir(data).expect("a data directory") {
         let path = entry.expect("an entry").path();
         if path.display().to_string().contains("millstream-catalogue") {

@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::process::{Command, Output};
 
-use storage::format::METADATA_LOG;
+use protocol::records::compression::Codec;
+use storage::format::{LEADER_EPOCHS, METADATA_LOG};
 use test_broker::commands::binary;
 use test_broker::server::Server;
-use test_support::wire::Wire;
+use test_support::wire::{Wire, batch_of};
 
 use super::commit_log::{PARTITIONS, ROUNDS, TOPIC, check, copied, crashed, files, has_marker, produce};
 use super::deletion::delete;
 use super::diverged_consumer::assert_detects_truncation;
+use super::lost_catalogue::remove_catalogues;
 
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
@@ -106,4 +108,24 @@ fn old_corruption_truncates_nothing_when_the_metadata_log_is_not_named() {
     fs::remove_dir_all(server.data().join(METADATA_LOG)).expect("it is in the data directory");
     let done = recover(&server);
     assert!(fs::read(&segment).expect("a segment").starts_with(&corrupt[..2048]), "{done:?}");
+}
+
+/// The next start of a replica tells a missing segment from a deleted one by that file.
+#[test]
+#[ignore = "slow"]
+fn the_leader_epochs_of_a_missing_first_segment_are_kept_without_a_catalogue() {
+    let arguments = ["--shards", "1", "--set", "log.segment.bytes=1048576"];
+    let mut server = Server::start("recover-missing-start", &arguments);
+    let mut wire = Wire::connect(server.address());
+    wire.create_topic(TOPIC, PARTITIONS);
+    produce(&server, 0, &mut BTreeMap::new());
+    for bytes in [600_000, 600_000, 1] {
+        assert_eq!(wire.produce(TOPIC, 0, &batch_of(Codec::None, &vec![b'x'; bytes])).error_code, 0);
+    }
+    server.kill();
+    remove_catalogues(&server.data());
+    let directory = server.data().join(format!("{TOPIC}-0"));
+    fs::remove_file(directory.join("00000000000000000000.log")).expect("a segment");
+    recovered(&server);
+    assert_eq!(fs::read_to_string(directory.join(LEADER_EPOCHS)).expect("a file"), "0\n1\n0 0\n");
 }
