@@ -94,6 +94,7 @@ impl Repair<'_, '_> {
                 // The last batch of a log that was not closed has no known end offset.
                 _ if damage.offsets.is_empty() => match self.fetch_twin(survey.segment, damage).await {
                     Some(batch) => Ok(patch.write_at(damage.positions.start, &batch).await?),
+                    None if self.torn_end(survey) == Some(damage.positions.start) => Ok(()),
                     None => Err(Misfit),
                 },
                 _ if damage.is_hole() => self.fill_hole(&mut patch, damage).await?,
@@ -108,15 +109,40 @@ impl Repair<'_, '_> {
             return Ok(Outcome::Unavailable);
         }
         let replacement = Replacement::write(self.disk, self.layout, survey, patched).await?;
-        let left = &replacement.damage;
+        let is_better = self.is_better(survey, &replacement, may_have_gaps);
+        let fits = patched.is_none() || (is_better && !replacement.reveals_transactions);
+        Ok(if fits { Outcome::Replacement(replacement) } else { Outcome::Misfit })
+    }
+
+    /// Whether a patched copy may replace the segment, given the damage that it still has.
+    fn is_better(&self, survey: &Survey, replacement: &Replacement, may_have_gaps: bool) -> bool {
+        let torn_end = self.torn_end(survey).unwrap_or(u32::MAX);
+        let left =
+            &replacement.damage[..replacement.damage.partition_point(|it| it.positions.start < torn_end)];
         // Records of two compactions must not mix, because one may have dropped a tombstone that the other needs.
         let may_be_partial = match survey.damage.last() {
             Some(last) if last.is_hole() => !may_have_gaps || survey.damage.len() == 1,
-            _ => !may_have_gaps && patched == Some(survey.segment.bytes),
+            _ => !may_have_gaps && replacement.segment.bytes == survey.segment.bytes,
         };
-        let is_better = left.is_empty() || (may_be_partial && is_narrower(left, &survey.damage));
-        let fits = patched.is_none() || (is_better && !replacement.reveals_transactions);
-        Ok(if fits { Outcome::Replacement(replacement) } else { Outcome::Misfit })
+        // The copy has zeros for an unreadable block, which recovery would take for a torn write.
+        let is_left = |old: &Damage| {
+            left.iter().any(|it| it.offsets.start < old.offsets.end && old.offsets.start < it.offsets.end)
+        };
+        let looks_torn =
+            self.awaits_recovery(survey) && survey.damage.iter().any(|it| !it.is_readable && is_left(it));
+        left.is_empty() || (may_be_partial && is_narrower(left, &survey.damage) && !looks_torn)
+    }
+
+    /// Where a write may have been torn, after other damage. Recovery judges the rest once that is repaired.
+    fn torn_end(&self, survey: &Survey) -> Option<u32> {
+        let [_, .., last] = &survey.damage[..] else { return None };
+        let is_unbounded = last.offsets.is_empty() && last.positions.end == survey.segment.bytes;
+        (is_unbounded && last.is_readable && self.awaits_recovery(survey)).then_some(last.positions.start)
+    }
+
+    /// Whether this is the last segment of a log that is not open.
+    fn awaits_recovery(&self, survey: &Survey) -> bool {
+        self.layout.end_offset_max(survey.segment) == i64::MAX
     }
 
     /// Appends the batches that are missing after the segment, up to the first that no source has. It passes

@@ -587,3 +587,41 @@ fn the_last_batch_is_repaired_only_if_no_other_may_follow_it() {
         assert_eq!(outcome.is_ok(), is_repaired, "{count} batches: {outcome:?}");
     }
 }
+
+/// A log of one segment, without a catalogue entry or an index.
+fn unlisted_log(batches: usize, is_compacted: bool, damage: &[Damage]) -> World {
+    let world = World::with(1, LogConfig { is_compacted, ..LogConfig::default() });
+    let log = world.open(None);
+    (0..batches).for_each(|_| _ = world.append(&log, &batch(1, 10_000, 0)));
+    world.executor.block_on(log.close()).unwrap();
+    damage.iter().for_each(|it| world.disk.damage(&format!("{DIRECTORY}/{:020}.log", 0), *it));
+    world.disk.put(&format!("{DIRECTORY}/{:020}.index", 0), &[]);
+    world
+}
+
+/// The end offset, if the log opens after a repair from a replica with that many batches.
+fn end_after_repair(world: &World, supplied: usize) -> Option<i64> {
+    assert!(world.try_open(None).is_err());
+    let layout = LogLayout::of_files(&world.disk, DIRECTORY, TOPIC_ID, None, Rc::new(world.config.clone()));
+    let layout = world.executor.block_on(layout).unwrap();
+    let sources = [unlisted_log(supplied, false, &[]).disk];
+    let _ = world.executor.block_on(repair(&world.disk, &layout, None, &sources));
+    world.try_open(None).ok().map(|it| it.end_offset())
+}
+
+#[test]
+fn a_torn_end_does_not_prevent_the_repair_of_earlier_damage() {
+    let damage = [FlippedBit(100, 0), ZeroedSector(25_000), ZeroedSector(35_000)];
+    for (is_compacted, supplied) in [(false, 2), (false, 3), (true, 2)] {
+        let world = unlisted_log(4, is_compacted, &damage);
+        assert_eq!(end_after_repair(&world, supplied), Some(supplied as i64), "compacted: {is_compacted}");
+    }
+}
+
+#[test]
+fn a_repair_does_not_turn_an_unreadable_block_into_a_torn_write() {
+    for (position, supplied, end_offset) in [(25_000, 2, None), (25_000, 4, Some(4)), (35_000, 3, None)] {
+        let world = unlisted_log(4, false, &[FlippedBit(100, 0), UnreadableSector(position)]);
+        assert_eq!(end_after_repair(&world, supplied), end_offset, "at {position}, with {supplied} batches");
+    }
+}

@@ -38,11 +38,12 @@ pub(super) fn of_survey(log: &LogIdentity, survey: &Survey) -> Vec<ScrubFinding>
 
 /// Logs a repair, and returns what it has fixed.
 pub(super) fn of_repair(log: &LogIdentity, survey: &Survey, replacement: &Replacement) -> Vec<ScrubFinding> {
+    let file = segment_file_name(survey.segment.base_offset, SegmentFile::Log);
     let is_left = |it: &ScrubFinding| {
-        replacement
-            .damage
-            .iter()
-            .any(|left| left.offsets.start <= it.last_offset && it.first_offset < left.offsets.end)
+        replacement.damage.iter().any(|left| match left.offsets.is_empty() {
+            true => it.first_offset < 0 && it.file == file,
+            false => left.offsets.start <= it.last_offset && it.first_offset < left.offsets.end,
+        })
     };
     let mut findings = of_survey(log, survey);
     findings.retain(|it| !is_left(it));
