@@ -234,7 +234,7 @@ impl Blow {
                     .iter()
                     .any(|it| *it != 0)
             };
-            return content.is_some_and(is_invalid);
+            return content.is_some_and(|it| self.has_changed_header(&it) || is_invalid(it));
         }
         let is_wrong = |it: &Placed| {
             let before = &self.before.0[it.positions.start as usize..it.positions.end as usize];
@@ -243,6 +243,19 @@ impl Blow {
             is_committed && log.batches.get(&it.offsets.start).is_none_or(|now| now != before)
         };
         placed_batches(&self.before.0).iter().any(is_wrong)
+    }
+
+    /// Whether a committed batch is still in its place, and differs only in what its checksum does not cover.
+    fn has_changed_header(&self, content: &[u8]) -> bool {
+        let checked_from = UNCHECKED_BYTES[1].end as usize;
+        let is_changed = |it: &Placed| {
+            let positions = it.positions.start as usize..it.positions.end as usize;
+            let before = &self.before.0[positions.clone()];
+            content.get(positions).is_some_and(|now| now != before && now.ends_with(&before[checked_from..]))
+        };
+        placed_batches(&self.before.0)
+            .iter()
+            .any(|it| it.offsets.end <= self.committed_offset && is_changed(it))
     }
 }
 
