@@ -17,7 +17,7 @@ const RECOVERY_TIMEOUTS_MAX: u64 = 40;
 #[derive(Clone, Copy, PartialEq)]
 enum Followers {
     All,
-    /// A stranded node's later epoch spreads to the observers that ask it for the leader.
+    /// All but the observers in a later epoch: a stranded node, and those that have asked it for the leader.
     NotAhead,
 }
 
@@ -90,14 +90,15 @@ impl World {
         require(leader.kraft_version() == 1 || !self.can_upgrade(), "a static quorum can be upgraded")?;
         for node in &self.nodes {
             let quorum = node.quorum().ok_or("every node runs")?;
-            if followers == Followers::NotAhead && quorum.leadership().epoch > leader.leadership().epoch {
+            let listed = leader.voters().iter().find(|voter| key(voter) == node.disk.key);
+            let is_ahead = quorum.leadership().epoch > leader.leadership().epoch;
+            if followers == Followers::NotAhead && is_ahead && listed.is_none() {
                 continue;
             }
             let [own, leaders] =
                 [quorum, leader].map(|it| (it.leadership().epoch, it.leadership().leader_id));
             require(own == leaders, "every node follows the leader")?;
             require(quorum.high_watermark() == leader.end_offset(), "every node commits the whole log")?;
-            let listed = leader.voters().iter().find(|voter| key(voter) == node.disk.key);
             require(listed.is_none_or(|it| it.endpoints[0].host == node.host), "endpoints are updated")?;
         }
         require(!self.plan.auto_join || !self.lists_lost_disk(leader), "a new disk replaces the lost one")
