@@ -116,9 +116,11 @@ impl Repair<'_, '_> {
 
     /// Whether a patched copy may replace the segment, given the damage that it still has.
     fn is_better(&self, survey: &Survey, replacement: &Replacement, may_have_gaps: bool) -> bool {
-        let torn_end = self.torn_end(survey).unwrap_or(u32::MAX);
-        let left =
-            &replacement.damage[..replacement.damage.partition_point(|it| it.positions.start < torn_end)];
+        let left = &replacement.damage;
+        if let Some(torn_end) = self.torn_end(survey) {
+            // Recovery might cut the log at any earlier damage that is left.
+            return left.iter().all(|it| it.positions.start >= torn_end);
+        }
         // Records of two compactions must not mix, because one may have dropped a tombstone that the other needs.
         let may_be_partial = match survey.damage.last() {
             Some(last) if last.is_hole() => !may_have_gaps || survey.damage.len() == 1,

@@ -619,6 +619,13 @@ fn a_torn_end_does_not_prevent_the_repair_of_earlier_damage() {
 }
 
 #[test]
+fn damage_before_a_torn_end_is_repaired_entirely_or_not_at_all() {
+    let world = unlisted_log(5, false, &[FlippedBit(100, 0), ZeroedSector(25_000), ZeroedSector(45_000)]);
+    assert_eq!(end_after_repair(&world, 2), None);
+    assert_eq!(end_after_repair(&world, 4), Some(4));
+}
+
+#[test]
 fn a_repair_does_not_turn_an_unreadable_block_into_a_torn_write() {
     for (position, supplied, end_offset) in [(25_000, 2, None), (25_000, 4, Some(4)), (35_000, 3, None)] {
         let world = unlisted_log(4, false, &[FlippedBit(100, 0), UnreadableSector(position)]);
