@@ -102,9 +102,9 @@ impl Partition {
 
     pub(super) fn is_excused(&self, claim: Claim) -> bool {
         let (is_compacted, has_lost_markers) = (self.cleanup == Cleanup::Compaction, self.has_lost_markers);
-        let may_lack_snapshot =
-            self.was_disk_full && (self.start_max > 0 || self.cleanup == Cleanup::Retention);
-        Past { corruption: &self.corruption, is_compacted, has_lost_markers, may_lack_snapshot }
+        let was_disk_full = self.was_disk_full;
+        let needs_snapshot = self.start_max > 0 || self.cleanup == Cleanup::Retention;
+        Past { corruption: &self.corruption, is_compacted, has_lost_markers, was_disk_full, needs_snapshot }
             .excuses(claim)
     }
 
