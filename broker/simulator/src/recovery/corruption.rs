@@ -21,6 +21,8 @@ pub(super) enum Place {
         stored_end: i64,
     },
     Segment(Segment),
+    /// `partition.metadata`, which now holds another valid topic id.
+    TopicId,
     /// Any other file in the partition's directory.
     Own,
 }

@@ -42,15 +42,13 @@ const BATCH_LENGTH: Range<usize> = 8..12;
 impl Past<'_> {
     pub(super) fn excuses(&self, claim: Claim) -> bool {
         let is_lost = |name| self.corruption.iter().any(|it| it.flipped.is_none() && it.path.contains(name));
-        let is_flipped =
-            |name| self.corruption.iter().any(|it| it.flipped.is_some() && it.path.ends_with(name));
         let depends_on_snapshot = claim == Claim::ProducerState && self.needs_snapshot;
         // A transaction whose marker or coordinator state was lost stays open, or ends with the next.
         (claim == Claim::Transactions && self.has_lost_markers)
             // A full disk needs the deletion of segments more than the snapshot that replaces them.
             || (depends_on_snapshot && self.was_disk_full)
             // With another valid topic id, the directory is set aside with its snapshots, as with its records.
-            || (depends_on_snapshot && is_flipped(PARTITION_METADATA))
+            || (depends_on_snapshot && self.corruption.iter().any(|it| matches!(it.place, Place::TopicId)))
             // Without both, the directory looks like a stray that Millstream never used.
             || (matches!(claim, Claim::Offset(_)) && is_lost(PARTITION_METADATA) && is_lost("millstream-lease-"))
             || self.corruption.iter().any(|corruption| excuses(corruption, self.is_compacted, claim))

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use protocol::records::batch::batches;
 use storage::catalogue;
+use storage::checkpoint::parse_partition_metadata;
 use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};
 use storage::format::META_PROPERTIES;
@@ -21,6 +22,9 @@ pub(super) fn inflict(world: &World, node: &Node, model: &mut Model, random: &mu
     let Some((disk, path)) = choose_file(node, model, random) else { return false };
     let mut bytes = disk.contents(&path).unwrap_or_default();
     let flipped = (!bytes.is_empty() && random.one_in(2)).then(|| choose_position(&bytes, random));
+    let topic_id = parse_partition_metadata(&bytes).ok();
+    flipped.into_iter().for_each(|position| bytes[position] ^= 1 << random.below(8));
+    let is_other_topic = parse_partition_metadata(&bytes).is_ok_and(|it| Some(it) != topic_id);
     let owner = path.split_once('/').map(|(directory, _)| partition_of(directory));
     if owner.is_none() {
         // The oracle demands all that the segments hold now, so a later power loss must not take any of it.
@@ -39,6 +43,7 @@ pub(super) fn inflict(world: &World, node: &Node, model: &mut Model, random: &mu
                 partition,
                 model.topics[partition.topic],
             )),
+            Some(_) if is_other_topic => Place::TopicId,
             Some(_) => Place::Own,
         };
         partition.corruption.push(Corruption { path: path.clone(), flipped, place, is_checked: false });
@@ -49,10 +54,7 @@ pub(super) fn inflict(world: &World, node: &Node, model: &mut Model, random: &mu
     world.record_damage();
     world.trace(format_args!("corruption: {}", model.last_corruption));
     match flipped {
-        Some(position) => {
-            bytes[position] ^= 1 << random.below(8);
-            disk.put(&path, &bytes);
-        }
+        Some(_) => disk.put(&path, &bytes),
         None => remove(&disk, &path),
     }
     true

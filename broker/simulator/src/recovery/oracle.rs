@@ -118,7 +118,7 @@ fn is_superseded(partition: &Partition, offset: i64, record: &Record) -> bool {
 fn may_have_lost(partition: &Partition, offset: i64) -> bool {
     partition.corruption.iter().any(|corruption| match corruption.place {
         Place::Shared { stored_end } => !corruption.is_checked && offset >= stored_end,
-        Place::Segment(_) | Place::Own => true,
+        Place::Segment(_) | Place::TopicId | Place::Own => true,
     })
 }
 
