@@ -2,8 +2,8 @@
 //!
 //! A log takes a *slot*, changes its files, and requests the fsyncs that it needs. The requests that have
 //! accumulated form a *round*, which is one [`Disk::sync_all`]. The flushes and rolls of logs that are in use
-//! take no slot, so they compete with a bounded amount of this work. Only a log's first roll may wait for its
-//! rounds, if they are saving that log's leader epochs.
+//! take no slot, so they compete with a bounded amount of this work. Only the roll of a log with one segment may
+//! wait for its rounds, if they are saving that log's leader epochs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
