@@ -10,8 +10,8 @@ use crate::Error;
 use crate::catalogue::{self, Entry};
 use crate::disk::{self, Disk, Mode};
 use crate::format::{
-    Corruption, FileState, LOG_START, SegmentFile, TEMP_SUFFIX, TIERED, deletion_marker_name,
-    parse_deletion_marker_name, parse_segment_file_name, segment_file_name,
+    ABORTED_INDEX_ENTRY_BYTES, Corruption, FileState, LOG_START, SegmentFile, TEMP_SUFFIX, TIERED,
+    deletion_marker_name, parse_deletion_marker_name, parse_segment_file_name, segment_file_name,
 };
 
 pub(super) struct Listing<'a> {
@@ -21,7 +21,11 @@ pub(super) struct Listing<'a> {
     pub(super) logs: BTreeMap<i64, u64>,
     /// The segments that have an offset index.
     pub(super) indexed: BTreeSet<i64>,
+    /// The number of entries in each transaction index.
+    pub(super) aborted_counts: BTreeMap<i64, usize>,
     pub(super) snapshots: BTreeSet<i64>,
+    /// Compaction may have removed batches below this offset.
+    compacted_end: i64,
     /// Segments entirely below the log start offset, which are pending deletion.
     pub(super) pending_deletion: VecDeque<i64>,
     /// The offset in the name of the deletion marker.
@@ -51,6 +55,7 @@ impl<'a> Listing<'a> {
         let is_tiered = is_tiered || has_tiered_marker;
         let (mut logs, mut snapshots, mut indexed) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         let (mut leftovers, mut indexes) = (Vec::new(), Vec::new());
+        let mut aborted_counts = BTreeMap::new();
         for entry in entries.into_iter().filter(|entry| !entry.is_dir) {
             match parse_segment_file_name(&entry.name) {
                 Some((base_offset, SegmentFile::Log, FileState::InUse)) => {
@@ -62,6 +67,8 @@ impl<'a> Listing<'a> {
                 Some((base_offset, file, FileState::InUse)) => {
                     if file == SegmentFile::OffsetIndex {
                         indexed.insert(base_offset);
+                    } else if file == SegmentFile::AbortedIndex {
+                        aborted_counts.insert(base_offset, entry.bytes as usize / ABORTED_INDEX_ENTRY_BYTES);
                     }
                     indexes.push((base_offset, entry.name));
                 }
@@ -88,7 +95,9 @@ impl<'a> Listing<'a> {
             known,
             logs,
             indexed,
+            aborted_counts,
             snapshots,
+            compacted_end: settled.compacted.iter().map(|line| line.next_offset).max().unwrap_or(0),
             pending_deletion: VecDeque::new(),
             deletion_marker,
             lost: Vec::new(),
@@ -113,7 +122,9 @@ impl<'a> Listing<'a> {
         // Without an early snapshot, the replay would forget the producers of deleted segments.
         let has_start = |offset: &i64| first == 0 || self.snapshots.range(first..=*offset).next().is_some();
         let recovery_point = self.known.as_ref().map(|it| it.recovery.offset).filter(|it| *it > 0);
-        let doubts = [damaged, recovery_point, unindexed].into_iter().flatten();
+        // A replay of compacted batches would replace correct entries with different ones.
+        let unvouched = recovery_point.map(|it| it.max(self.compacted_end));
+        let doubts = [damaged, unvouched, unindexed].into_iter().flatten();
         if let Some(offset) = doubts.map(|it| it.max(first)).filter(has_start).min() {
             snapshots.retain(|it| *it <= offset);
         }

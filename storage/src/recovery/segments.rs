@@ -143,6 +143,11 @@ impl Recovery<'_> {
                 };
                 let truncation = truncation.filter(|truncation| !is_reported(truncation));
                 self.truncations.extend(truncation);
+                // Order: before other transactions take the offsets of lost abort markers.
+                let stored = listing.aborted_counts.get(&listed.base_offset);
+                if stored.is_some_and(|count| *count > scanned.indexes.aborted.entries().len()) {
+                    self.index_files(listed.base_offset).cut_aborted(scanned.end.offset).await?;
+                }
             }
         }
         let needs_truncation = scanned.end.position < len;

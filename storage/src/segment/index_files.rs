@@ -23,7 +23,7 @@ use crate::Error;
 use crate::checkpoint::read_small_file;
 use crate::config::LogConfig;
 use crate::disk::{Class, Disk, File, Mode, Sync};
-use crate::format::{Corruption, SegmentFile, segment_file_name};
+use crate::format::{ABORTED_INDEX_ENTRY_BYTES, Corruption, SegmentFile, segment_file_name};
 use crate::syncer::Syncer;
 
 pub(crate) struct IndexFiles<'a> {
@@ -126,6 +126,21 @@ impl<'a> IndexFiles<'a> {
     pub(crate) async fn cut_to(&self, indexes: &Indexes) -> Result<(), Error> {
         self.cut::<offset_index::Entry>(indexes.offsets.0.saved()).await?;
         self.cut::<time_index::Entry>(indexes.times.0.saved()).await.map(drop)
+    }
+
+    /// Durably removes the transactions that ended at `offset` or above. Needs no free space.
+    pub(crate) async fn cut_aborted(&self, offset: i64) -> Result<(), Error> {
+        let stored = read_aborted(self.disk, &self.directory, self.base_offset).await?;
+        let kept = stored.entries().partition_point(|entry| entry.last_offset < offset);
+        if kept == stored.entries().len() {
+            return Ok(());
+        }
+        let path = self.path(SegmentFile::AbortedIndex);
+        let failed = |error| Error::io(&path, error);
+        let file =
+            self.disk.open(&path, Mode::Buffered).await.map_err(|error| Error::opening(&path, error))?;
+        file.truncate((kept * ABORTED_INDEX_ENTRY_BYTES) as u64).await.map_err(failed)?;
+        file.sync().await.map_err(failed)
     }
 
     /// Returns `None` if the file is missing.

@@ -199,6 +199,33 @@ fn aborted_records_are_removed_and_their_markers_later() {
     assert_eq!(offsets(&log), [0, 3, 4, 5, 6], "each producer's last batch is kept, empty");
 }
 
+/// A replay of compacted batches would find a later start for the transaction.
+#[test]
+fn recovery_from_before_a_compaction_leaves_the_transaction_index_unchanged() {
+    let world = World::with(1, config());
+    let log = filled(&world, &[single_record("a", "old")]);
+    let older = log.checkpoint();
+    let first_offset = world.append(&log, &transactional(1, 0, &[("a", "aborted")])).base_offset;
+    seal(&world, &log);
+    let second_segment = log.segments().last().unwrap().base_offset;
+    world.append(&log, &transactional(1, 1, &[("b", "aborted")]));
+    world.append(&log, &marker(1, false));
+    seal(&world, &log);
+    log.replicated_up_to(log.end_offset());
+    let mut task = task(&log, 0, NOW_MS);
+    task.cleanable.end = second_segment;
+    world.compact(&log, task).unwrap();
+    let newer = log.checkpoint();
+    let mut world = world;
+    for known in [older, newer] {
+        world = world.crashed(1);
+        let log = world.open(Some(known));
+        world.settle(&log);
+        let aborted = world.executor.block_on(log.aborted_transactions(0, i64::MAX)).unwrap();
+        assert_eq!(Vec::from_iter(aborted.iter().map(|it| it.first_offset)), [first_offset]);
+    }
+}
+
 #[test]
 fn open_transactions_are_not_compacted() {
     let world = World::with(1, config());

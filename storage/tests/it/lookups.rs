@@ -284,6 +284,28 @@ fn aborted_transactions_are_saved_for_a_checkpoint_and_not_one_by_one() {
     }
 }
 
+/// A stale entry would hide the producer's later transactions from `read_committed` consumers.
+#[test]
+fn aborted_transaction_is_forgotten_with_its_lost_marker() {
+    const LOG: &str = "topic-3/00000000000000000000.log";
+    let world = World::new(1);
+    let log = world.open(None);
+    for batch in [batch(1, 20, 0), transactional_batch(0), marker(false, 0)] {
+        world.append(&log, &batch);
+    }
+    let world = world.crashed(1);
+    world.disk.put(LOG, &world.disk.contents(LOG).unwrap()[..batch(1, 20, 0).len()]);
+    let log = world.open(None);
+    assert_eq!(log.end_offset(), 1);
+    for batch in [transactional_batch(0), marker(true, 0)] {
+        world.append(&log, &batch);
+    }
+    let entry = world.executor.block_on(log.close()).unwrap();
+    for known in [Some(entry), None] {
+        assert_eq!(aborted_in(&world, &world.open(known), 0, i64::MAX), []);
+    }
+}
+
 #[test]
 fn saving_indexes_never_shortens_the_transaction_index() {
     let world = World::with(1, LogConfig { durability: Durability::Written, ..LogConfig::default() });
