@@ -24,8 +24,10 @@ def _commit(b, group, topics, version=8, member="", at=-1, **more):
 def _classic(b, group, kind, subscription, assignment):
     """Joins a classic member whose session outlasts the case."""
     body = {"GroupId": group, "SessionTimeoutMs": LONG, "RebalanceTimeoutMs": LONG, "ProtocolType": kind, "Protocols": [{"Name": "range", "Metadata": subscription}]}
-    requested = b.call("JoinGroup", 9, {**body, "MemberId": ""})["MemberId"]
-    generation = b.call("JoinGroup", 9, {**body, "MemberId": requested})["GenerationId"]
+    # Later versions join with two requests, between which the expiry check can delete the empty group.
+    joined = b.call("JoinGroup", 3, {**body, "MemberId": ""})
+    requested = joined["MemberId"]
+    generation = joined["GenerationId"]
     synced = b.call("SyncGroup", 5, {"GroupId": group, "GenerationId": generation, "MemberId": requested, "ProtocolType": kind, "ProtocolName": "range", "Assignments": [{"MemberId": requested, "Assignment": assignment}]})
     if synced["ErrorCode"]:
         raise RuntimeError(f"{group}: {synced}")
