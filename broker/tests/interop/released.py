@@ -30,7 +30,7 @@ from confluent_kafka import Consumer, Producer
 from kill_nine import QUIET
 from scenario import eventually
 
-# Tuples of a step's pattern, its difference's pattern and the reason. docs/operate/upgrade.md must describe each.
+# Tuples of a step's pattern, its difference's pattern and the reason. docs/changelog.md must describe each.
 INTENDED = []
 SETTINGS = ["cores=2", "commit_log_bytes=8388608", "console_writes=true", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1", "super.users=User:ANONYMOUS",
