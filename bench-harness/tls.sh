@@ -53,7 +53,7 @@ PROPERTIES
       -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15 -Djava.awt.headless=true \
       -cp "$jars/*" kafka.Kafka "$dir/$1/server.properties" > "$dir/$1/log" 2>&1 < /dev/null &
   else
-    "$millstream" start --config "$dir/$1/server.properties" > "$dir/$1/log" 2>&1 < /dev/null &
+    "$millstream" start --auto-format --config "$dir/$1/server.properties" > "$dir/$1/log" 2>&1 < /dev/null &
   fi
   pids[$1]=$!
   for _ in $(seq 600); do

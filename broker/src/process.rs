@@ -21,6 +21,7 @@ pub(crate) mod command;
 pub(crate) mod data_dirs;
 mod dir_access;
 pub(crate) mod dir_lock;
+pub(crate) mod founding;
 pub(crate) mod image;
 pub(crate) mod logging;
 mod object_store;

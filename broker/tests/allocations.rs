@@ -86,7 +86,7 @@ fn start(directory: &TestDir) -> (JoinHandle<ExitCode>, SocketAddr) {
     );
     let config = directory.join("broker.toml");
     std::fs::write(&config, settings).expect("the configuration is written");
-    let mut arguments = ["millstream", "start", "--config"].map(Into::into).to_vec();
+    let mut arguments = ["millstream", "start", "--auto-format", "--config"].map(Into::into).to_vec();
     arguments.extend([config.into_os_string(), "--data-dir".into(), directory.data().into_os_string()]);
     let broker = thread::spawn(move || millstream::run(arguments));
     wait_until(TIMEOUT, "the broker listens", || {

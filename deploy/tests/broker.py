@@ -61,7 +61,7 @@ class Broker:
         self.port = free_port()
         self.address = f"127.0.0.1:{self.port}"
         self.log = self.directory / "log"
-        options = ["start", "--data-dir", str(self.directory / "data"), "--http", "127.0.0.1:0", "--set", "pinning=off"]
+        options = ["start", "--auto-format", "--data-dir", str(self.directory / "data"), "--http", "127.0.0.1:0", "--set", "pinning=off"]
         if listen:
             options += ["--listen", self.address]
         with open(self.log, "w") as log:

@@ -137,6 +137,12 @@ recovers() {
     podman "${run[@]}" --rm -v three:/var/lib/millstream millstream recover --data-dir /var/lib/millstream
 }
 
+refuses_unwritable_volume() {
+  mkdir -m 755 "$scratch/of-root" &&
+    ! podman "${run[@]}" --rm -v "$scratch/of-root:/var/lib/kafka/data" millstream 2> "$scratch/error" &&
+    grep 'chown -R 65532' "$scratch/error"
+}
+
 reads_secrets() {
   local secrets=$scratch/secrets
   mkdir -p "$secrets" && echo secret > "$secrets/credentials" &&
@@ -222,6 +228,7 @@ check "data stays on a volume at /var/lib/kafka/data" finally_remove keeps_data 
 check "data stays on a volume at KAFKA_LOG_DIRS, also as Kafka's user" finally_remove keeps_data \
   "${combined[@]}" -v two:/tmp/kraft-combined-logs -e KAFKA_LOG_DIRS=/tmp/kraft-combined-logs --user appuser
 check "data stays on the image's own volume, and is recovered after a kill" finally_remove recovers
+check "a volume that cannot be written prevents the start" refuses_unwritable_volume
 check "keys are read from /etc/kafka/secrets" finally_remove reads_secrets
 check "it starts as Testcontainers for Java starts it" finally_remove java_module
 check "it starts as Testcontainers for Go starts it" finally_remove go_module

@@ -60,7 +60,7 @@ PLAIN_MILLSTREAM = """#!/bin/bash
 exec {binary} "$@"
 """
 
-BROKER = """millstream start --data-dir {state}/data --listen 127.0.0.1:9092 --http 127.0.0.1:9644 \\
+BROKER = """millstream start --auto-format --data-dir {state}/data --listen 127.0.0.1:9092 --http 127.0.0.1:9644 \\
   --set schema_registry=true"""
 
 CLUSTER = """MILLSTREAM_BIN={binary} {root}/deploy/cluster.sh {state}/cluster > {state}/cluster.log 2>&1 &

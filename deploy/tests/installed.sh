@@ -13,6 +13,7 @@ installs() { apt install -y /millstream.deb && systemctl is-active millstream; }
 serves() { echo hello | millstream produce greetings && [ "$(records)" = hello ]; }
 
 is_sandboxed() {
+  [ "$(stat -c '%U:%G %a' /etc/millstream/broker.toml)" = 'root:millstream 640' ] &&
   [ "$(stat -c '%U %a' /var/lib/millstream)" = 'millstream 750' ] && [ "$(stat -c %U "/proc/$(main_pid)")" = millstream ] &&
     systemd-analyze security --no-pager --threshold=25 millstream
 }
@@ -72,7 +73,7 @@ runs_as_kafka() {
   local drop_in=/run/systemd/system/millstream.service.d/kafka.conf
   useradd --system kafka && install -d -o kafka -g kafka /disk{1,2}/kafka /opt/kafka/config &&
     printf 'listeners=PLAINTEXT://127.0.0.1:9092\nlog.dirs=/disk1/kafka,/disk2/kafka\n' > /opt/kafka/config/server.properties &&
-    : > /opt/kafka/config/jaas.conf && systemctl stop millstream &&
+    runuser -u kafka -- millstream format /disk{1,2}/kafka && : > /opt/kafka/config/jaas.conf && systemctl stop millstream &&
     sed -n '/^```ini/,/^```$/{/^```/!p}' /usr/share/doc/millstream/docs/operate/migrate.md > "$drop_in" &&
     systemctl daemon-reload && systemctl start millstream && echo moved | millstream produce migrated &&
     [ "$(stat -c %U /disk?/kafka/migrated-0)" = kafka ] && systemctl stop millstream &&
@@ -85,13 +86,24 @@ updates() {
   dpkg -i /millstream.deb && [ "$(main_pid)" != "$before" ] && eventually systemctl is-active millstream && [ "$(records)" = hello ]
 }
 
+# As if the disk were not mounted.
+update_founds_no_cluster() {
+  systemctl stop millstream && mv /var/lib/millstream /var/lib/away && { dpkg -i /millstream.deb || true; } &&
+    eventually sh -c "journalctl -u millstream --no-pager | grep 'is not formatted'" &&
+    [ ! -e /var/lib/millstream/meta.properties ] && systemctl stop millstream && systemctl reset-failed &&
+    rm -rf /var/lib/millstream && mv /var/lib/away /var/lib/millstream && systemctl start millstream && [ "$(records)" = hello ]
+}
+
 is_removed() { dpkg --purge millstream && ! systemctl is-active millstream && [ ! -e /etc/millstream/broker.toml ] && [ -d /var/lib/millstream/greetings-0 ]; }
 
 # The commands from docs/operate/install.md.
 unpacks() {
   hash -r
   tar -xzf /millstream.tar.gz -C /usr/local --strip-components=1 && systemd-sysusers /usr/local/lib/sysusers.d/millstream.conf &&
-    install -D -m644 /usr/local/share/doc/millstream/broker.toml /etc/millstream/broker.toml && systemctl daemon-reload && systemctl enable --now millstream && [ "$(records)" = hello ] &&
+    install -D -m640 -g millstream /usr/local/share/doc/millstream/broker.toml /etc/millstream/broker.toml &&
+    install -d -m750 -o millstream -g millstream /var/lib/millstream &&
+    runuser -u millstream -- millstream format --config /etc/millstream/broker.toml --ignore-formatted &&
+    systemctl daemon-reload && systemctl enable --now millstream && [ "$(records)" = hello ] &&
     echo again | millstream produce greetings && [ "$(records | tail -1)" = again ]
 }
 
@@ -108,6 +120,7 @@ check "manual, completions and licences are there" has_manual
 check "the benchmark harness is there" millstream-bench workloads
 check "the migration guide's drop-in runs it as Kafka's user" runs_as_kafka
 check "an update restarts it with its records" updates
+check "an update founds no cluster in an empty directory" update_founds_no_cluster
 check "removed, it leaves the records" is_removed
 check "the tarball is a service, too, and takes the records over" unpacks
 echo done

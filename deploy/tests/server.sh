@@ -29,7 +29,8 @@ apply_fix() {
 use_drive() {
   local mount=/$2
   systemctl stop millstream && "mkfs.$2" -q "$1" && mkdir -p "$mount" $drop_ins && mount "$1" "$mount" &&
-    install -d -o millstream -g millstream "$mount/millstream" && umount "$mount" &&
+    install -d -o millstream -g millstream "$mount/millstream" &&
+    runuser -u millstream -- millstream format "$mount/millstream" && umount "$mount" &&
     echo "UUID=$(blkid -s UUID -o value "$1") $mount $2 noauto" >> /etc/fstab &&
     sed -n "s|/disk1/millstream.*|$mount/millstream|; s/^#   //p" /etc/millstream/original.toml > $drop_ins/disk.conf &&
     sed "s|^log.dirs = .*|log.dirs = \"$mount/millstream\"|" /etc/millstream/original.toml > $config &&

@@ -279,6 +279,8 @@ impl BrokerProcess {
         for variable in start.command_variable.iter().chain(&start.jars_variable) {
             command.env_remove(variable);
         }
+        // Each start of a target has a new directory. Other brokers ignore the variable.
+        command.env("MILLSTREAM_AUTO_FORMAT", "true");
         command
             .envs(start.environment.iter().map(|(name, value)| (name, expanded(value, &self.placeholders))));
         command.current_dir(self.directory.path());

@@ -85,7 +85,7 @@ def disagreeing(cases):
 def start_broker():
     Path("server.properties").write_text(f"log.dirs=data\nlisteners=PLAINTEXT://{address}\n")
     with open("log", "w") as log:
-        return subprocess.Popen([millstream, "start", "--config", "server.properties", "--shards", "1"], env={}, stdout=log, stderr=log)
+        return subprocess.Popen([millstream, "start", "--auto-format", "--config", "server.properties", "--shards", "1"], env={}, stdout=log, stderr=log)
 
 
 millstream, bench, directory = (Path(it).resolve() for it in sys.argv[1:4])

@@ -72,7 +72,7 @@ offsets.topic.num.partitions=1
 cores=1
 commit_log_bytes=16777216
 """)
-command = [millstream, "start", "--config", "server.properties"]
+command = [millstream, "start", "--auto-format", "--config", "server.properties"]
 with open("log", "w") as log, subprocess.Popen(command, env={}, stdout=log, stderr=log) as broker:
     try:
         deadline = time.monotonic() + 60

@@ -104,8 +104,9 @@ pub struct Settings {
     pub node_id: i32,
     /// num.partitions
     pub num_partitions: i32,
-    /// default.replication.factor
-    pub default_replication_factor: i16,
+    /// default.replication.factor. `None` if a single node's configuration lacks it: it then rises as the
+    /// node grows into a cluster.
+    pub default_replication_factor: Option<i16>,
     /// delete.topic.enable
     pub delete_topic_enable: bool,
     /// All static settings, from which topics inherit their defaults.

@@ -29,11 +29,13 @@ pub struct Console {
 
 pub(crate) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) -> Console {
     let values = node.values;
+    let is_from_dev = |key| values.given(key).is_some_and(|given| given.origin == Origin::Dev);
     let mut console = Console {
         is_served: false,
-        is_implied: values.given(CONSOLE).is_some_and(|given| given.origin == Origin::Dev),
+        is_implied: is_from_dev(CONSOLE),
         listener: node.listener_name(KEYS.listener),
-        allows_writes: values.get(CONSOLE_WRITES),
+        // `--dev` alone does not let other machines change anything.
+        allows_writes: values.get(CONSOLE_WRITES) && !(is_from_dev(CONSOLE_WRITES) && is_public(node)),
         hosts: node.host_names(CONSOLE_HOSTS, problems),
         own_hosts: Vec::new(),
         single_sign_on: None,
@@ -52,9 +54,6 @@ pub(crate) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
         .and_then(|listener| Ok((listener, single_sign_on::read(node, listener, warnings)?)));
     match chosen {
         Ok((listener, single_sign_on)) => {
-            if listener.protocol.uses_sasl() && is_public(node) && !values.get(HTTP_TLS) {
-                warnings.push("the console receives passwords in clear text: set `http_tls=true`".to_owned());
-            }
             console.own_hosts.push(listener.advertised_host.clone());
             console
                 .own_hosts
@@ -139,9 +138,10 @@ pub(crate) mod tests {
         assert_eq!(outcome(true, &format!("{SASL} console_listener=plaintext")), "PLAINTEXT");
         assert_eq!(outcome(true, "http_listen=:3 console_allow_anonymous=true"), "PLAINTEXT");
         let public = outcome(false, &format!("{SASL} console=true http_listen=:3"));
-        assert!(
-            public.starts_with("SASL_PLAINTEXT: the console receives passwords in clear text"),
-            "{public}"
+        assert!(public.starts_with("error: ") && public.contains("passwords in clear text"), "{public}");
+        assert_eq!(
+            outcome(false, &format!("{SASL} console=true http_listen=:3 http_tls=false")),
+            "SASL_PLAINTEXT"
         );
     }
 
@@ -161,6 +161,15 @@ pub(crate) mod tests {
         }
         assert!(outcome(true, &format!("{SASL} http_listen=:3")).starts_with("off: "));
         assert!(outcome(false, "console_hosts=a.example:80").contains("is not a host name"));
+    }
+
+    #[test]
+    fn dev_allows_writes_only_on_loopback() {
+        let allows_writes = |dev, settings: &str| load(dev, settings).unwrap().console.allows_writes;
+        let public = "http_listen=:3 console_allow_anonymous=true";
+        assert!(allows_writes(true, "") && allows_writes(true, &format!("{public} console_writes=true")));
+        assert!(!allows_writes(true, public) && !allows_writes(true, "console_writes=false"));
+        assert!(!allows_writes(false, "console=true http_listen=127.0.0.1:3"));
     }
 
     #[test]

@@ -49,11 +49,6 @@ pub(crate) fn read(path: &str, bytes: &[u8]) -> Result<File, Vec<Problem>> {
     };
     let is_named = |extension: &str| path.to_ascii_lowercase().ends_with(extension);
     if is_named(".properties") {
-        if text.trim().is_empty() {
-            // An empty file is an error, because the defaults would start a new cluster in another directory.
-            let origin = TomlSource { path, text: &text }.origin(0);
-            return Err(vec![Problem { origin, message: "the file is empty".to_owned() }]);
-        }
         return read_properties(path, &text);
     }
     match read_toml(path, &text) {

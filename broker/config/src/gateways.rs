@@ -111,7 +111,7 @@ pub(crate) fn read(
             warnings.extend((!is_implied).then(warning));
             continue;
         }
-        match choose_listener(node, kind, &address, warnings) {
+        match choose_listener(node, kind, &address) {
             Ok(listener) => gateways.push(Gateway {
                 kind,
                 address,
@@ -157,12 +157,7 @@ fn is_disabled(values: &Values, kind: GatewayKind) -> bool {
     kind == GatewayKind::SchemaRegistry && values.given(setting).is_some() && !values.get(setting)
 }
 
-fn choose_listener(
-    node: &Node<'_>,
-    kind: GatewayKind,
-    address: &HttpListener,
-    warnings: &mut Vec<String>,
-) -> Result<String, String> {
+fn choose_listener(node: &Node<'_>, kind: GatewayKind, address: &HttpListener) -> Result<String, String> {
     if is_disabled(node.values, kind) {
         return Err("`schema_registry` is false".to_owned());
     }
@@ -176,9 +171,6 @@ fn choose_listener(
         allow_anonymous: GATEWAY_ALLOW_ANONYMOUS,
     };
     let listener = node.upstream(&keys, !address.is_loopback())?;
-    if listener.protocol.uses_sasl() && !address.is_loopback() && !node.values.get(HTTP_TLS) {
-        warnings.push(format!("{kind} receives passwords in clear text: set `http_tls=true`"));
-    }
     Ok(listener.name.clone())
 }
 

@@ -4,10 +4,10 @@
 
 use settings::setting::SupportLevel;
 
-use super::broker_settings::{self, REPLICATION_FACTORS};
+use super::broker_settings::{self};
 use super::file::Entry;
 use super::keys::*;
-use super::restrictions::Restrictions;
+use super::restrictions::{PROTECTING, Restrictions};
 use super::values::{Origin, Problem, SettingError, Values, names, nearest};
 use super::{secrets, tiering};
 
@@ -107,9 +107,7 @@ impl Findings {
 
     fn record_accepted(&mut self, name: &str) {
         let standing = broker_settings::find(name).map(|row| row.setting.standing);
-        if let Some(SupportLevel::Accepted(why)) = standing
-            && !REPLICATION_FACTORS.map(|it| it.name).contains(&name)
-        {
+        if let Some(SupportLevel::Accepted(why)) = standing {
             self.has_no_effect(name, why);
         }
     }
@@ -177,8 +175,10 @@ impl Findings {
                 }
             }
         };
-        let misspelt =
-            self.unknown.iter().filter_map(|it| restrictions.misspelt(&it.name, &it.text, &it.name_at));
+        let misspelt = self.unknown.iter().filter_map(|Entry { name, text, name_at, .. }| {
+            let restriction = restrictions.misspelt(name, text, name_at);
+            restriction.or_else(|| restrictions.misspelt_among(name, PROTECTING.into_iter(), name_at))
+        });
         self.blockers.iter().filter(applies).map(|blocker| blocker.problem.clone()).chain(misspelt).collect()
     }
 

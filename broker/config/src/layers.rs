@@ -82,13 +82,13 @@ impl Layers {
         }
         layers.problems.extend(providers.unresolved_secrets(&layers.values));
         layers.check_tiering(&for_plugins);
+        layers.check_default_directory(sources);
         layers.check_restrictions(&JavaOptions::new(&sources.environment, sources.read));
         if !layers.problems.is_empty() {
             layers.problems.iter_mut().for_each(|problem| providers.hide_value(problem));
             return Err(ConfigError(layers.problems));
         }
         layers.provided = providers.into_provided();
-        layers.warn_of_default_directory(sources);
         if let Some(dirs) = layers.values.given(LOG_DIRS).filter(|it| matches!(it.origin, Origin::Default(_)))
         {
             layers.warnings.extend(kafka_variables::unused_volume(&external, &dirs.text));
@@ -146,6 +146,12 @@ impl Layers {
                 return Vec::new();
             }
         };
+        if file.entries.is_empty() && file.cores.is_empty() {
+            // A failed write may have taken the security settings with it.
+            let origin = Origin::File { path: path.to_owned(), line: 1, column: 1 };
+            self.problems
+                .push(Problem { origin, message: "the file is empty: it has no settings".to_owned() });
+        }
         if file.is_properties {
             self.warn_of_misread_directories(&file.entries, bytes);
             self.problems.extend(Findings::wrong_file(&file.entries));
@@ -266,8 +272,11 @@ impl Layers {
             self.problems.extend(findings.startup_errors(&self.values, &restrictions));
         }
         for Entry { name, text, name_at, .. } in &self.unknown_variables {
-            self.problems.extend(restrictions.misspelt(&variables::dotted(name), text, name_at));
-            // Not an error, because Kubernetes sets variables that start with a service's name.
+            let dotted = variables::dotted(name);
+            let typo = restrictions.misspelt(&dotted, text, name_at);
+            self.problems
+                .extend(typo.or_else(|| restrictions.misspelt_among(&dotted, values::names(), name_at)));
+            // Otherwise not an error, because Kubernetes sets variables that start with a service's name.
             self.warnings.push(format!("{name} does not match any setting and is ignored"));
         }
         if is_complete {
@@ -276,21 +285,29 @@ impl Layers {
         }
     }
 
-    /// Warns if the image's volume contains data but a later layer specifies other directories.
-    fn warn_of_default_directory(&mut self, sources: &Sources<'_>) {
+    /// Finds data on the image's volume although a later layer specifies other directories. A new cluster is
+    /// not started beside it, unless that is requested.
+    fn check_default_directory(&mut self, sources: &Sources<'_>) {
         let defaults = sources.command_line.defaults.iter();
         let Some(dir) = defaults.filter_map(|it| it.strip_prefix("log.dirs=")).next_back().map(Path::new)
         else {
             return;
         };
         let in_use = self.values.get(LOG_DIRS).unwrap_or_else(|| self.values.get(LOG_DIR));
-        if !in_use.iter().any(|it| Path::new(it) == dir)
-            && (sources.read)(&dir.join(storage::format::META_PROPERTIES)).is_ok()
-        {
-            let (dir, in_use) = (dir.display(), in_use.join(","));
-            self.warnings
-                .push(format!("{dir} holds a broker's data, which is not used: `log.dirs` is {in_use}"));
+        let is_formatted = |dir: &Path| (sources.read)(&dir.join(storage::format::META_PROPERTIES)).is_ok();
+        if in_use.iter().any(|it| Path::new(it) == dir) || !is_formatted(dir) {
+            return;
         }
+        let finding = format!(
+            "{} holds a broker's data, which is not used: `log.dirs` is {}",
+            dir.display(),
+            in_use.join(",")
+        );
+        if in_use.iter().any(|it| is_formatted(Path::new(it))) || sources.command_line.auto_format.is_some() {
+            return self.warnings.push(finding);
+        }
+        let message = format!("{finding}. To start without that data, set MILLSTREAM_AUTO_FORMAT=true");
+        self.problems.push(self.values.problem(LOG_DIRS, message));
     }
 
     /// Sets `node.id` from the older `broker.id`, unless it is set.
@@ -342,6 +359,9 @@ fn dev() -> Vec<Entry> {
         ("schema_registry", "true"),
         ("pinning", "off"),
         ("console", "true"),
+        ("console_writes", "true"),
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("group.streams.initial.rebalance.delay.ms", "0"),
     ]
     .map(|(name, text)| Entry::at(Origin::Dev, name, text.to_owned()))
     .into()

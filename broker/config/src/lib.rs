@@ -78,7 +78,7 @@ use keys::*;
 use layers::Layers;
 pub use listeners::{HTTP, HttpListener, Listener};
 pub use memory::MemoryPlan;
-pub use sources::{CommandLine, ConfigError, Sources};
+pub use sources::{CommandLine, ConfigError, InitialTopic, Sources};
 use validation::{Parts, validate};
 use values::{Origin, Problem, Values};
 
@@ -125,6 +125,9 @@ pub struct Config {
     pub core_balance_threshold: Option<f64>,
     pub memory: MemoryPlan,
     pub(crate) is_dev: bool,
+    /// Whether a lone node may found a cluster in unformatted directories.
+    pub auto_format: bool,
+    pub initial_topics: Vec<InitialTopic>,
     pub schema_registry: schema_registry::SchemaRegistry,
     pub groups: GroupSettings,
     pub group_defaults: GroupDefaults,
@@ -184,8 +187,8 @@ pub enum CoreCountSource {
     Cpus,
 }
 
-/// The default replication factor on a standalone node.
-const STANDALONE_REPLICATION_FACTOR: i16 = 1;
+/// The default `reserve_bytes` takes at most one part in this many of a disk.
+const DISK_PARTS_PER_RESERVE: u64 = 10;
 /// The memory budget of a decoded request: a factor per request byte, a base and a maximum. A request with
 /// 100,000 topics fits. Some responses take ten times as much memory as their request.
 const REQUEST_WEIGHT: usize = 16;
@@ -299,6 +302,18 @@ impl Config {
         (i16::try_from(replicas).unwrap_or(i16::MAX), in_sync)
     }
 
+    /// Whether the data directories are configured. Kafka's default is a temporary directory.
+    pub fn has_log_dirs(&self) -> bool {
+        self.values.given(LOG_DIRS).is_some() || self.values.given(LOG_DIR).is_some()
+    }
+
+    /// Lowers the default reserve, so that a disk of this size is not full while it is empty.
+    pub fn fit_reserve(&mut self, disk_bytes: u64) {
+        if self.values.given(RESERVE_BYTES).is_none() {
+            self.plain.reserve_bytes = self.reserve_bytes.min(disk_bytes / DISK_PARTS_PER_RESERVE);
+        }
+    }
+
     pub fn runtime_plan(&self) -> Plan {
         Plan {
             kind: self.reactor,
@@ -310,10 +325,12 @@ impl Config {
 
     /// Returns the settings that the controller needs.
     pub fn controller_settings(&self) -> controller::Settings {
+        let is_fixed = self.values.given(DEFAULT_REPLICATION_FACTOR).is_some() || !self.may_be_single_node();
         controller::Settings {
             node_id: self.node_id,
             num_partitions: self.num_partitions,
-            default_replication_factor: replication_factor(&self.values, DEFAULT_REPLICATION_FACTOR),
+            default_replication_factor: is_fixed
+                .then(|| replication_factor(&self.values, DEFAULT_REPLICATION_FACTOR)),
             delete_topic_enable: self.delete_topic_enable,
             statics: self.statics.clone(),
         }
@@ -356,6 +373,7 @@ impl Config {
 fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
     let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, console, authorizer, .. } = parts;
     let Layers { values, cores: tables, kafka_findings, warnings, unresolved, provided, .. } = layers;
+    let CommandLine { dev, auto_format, topics, .. } = sources.command_line;
     Config {
         plain: PlainSettings::of(|name| values.given(name).map(|given| &given.value)),
         has_broker_role: values.has_role("broker"),
@@ -386,7 +404,9 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         pins,
         core_balance_threshold: cores::balance_threshold(&values),
         memory: MemoryPlan::new(0),
-        is_dev: sources.command_line.dev,
+        is_dev: *dev,
+        auto_format: auto_format.unwrap_or(*dev || kafka_variables::are_read(&sources.environment)),
+        initial_topics: topics.clone(),
         groups: GroupSettings { authorizer: authorizer.clone(), ..groups::settings(&values) },
         group_defaults: groups::defaults(&values),
         schema_registry: schema_registry::SchemaRegistry::of(&values),
@@ -422,10 +442,8 @@ fn closed_listener_notes(values: &Values, why: &str) -> Vec<String> {
     controller_listeners::notes(values, &format!(", so no other node can join this one: {why}"))
 }
 
-/// Returns a configured replication factor, or 1 for a single-node configuration.
 fn replication_factor(values: &Values, setting: Key<i32>) -> i16 {
-    let configured = i16::try_from(values.get(setting)).unwrap_or(i16::MAX);
-    if roles::is_cluster_configuration(values) { configured } else { STANDALONE_REPLICATION_FACTOR }
+    i16::try_from(values.get(setting)).unwrap_or(i16::MAX)
 }
 
 /// Returns the value, or records the problem and returns `None`.

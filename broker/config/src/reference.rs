@@ -52,6 +52,7 @@ An Apache Kafka `server.properties` file works too, with [a few exceptions](#fro
 - **Tables.** `[kafka]` and `[node]` may be used to group settings and have no other effect. In TOML a name cannot be both a key and
   a prefix of another key, so these names need quotation marks if both are set: {quoted}.
 - **Errors.** An unknown name, a value of the wrong type and a value out of range are errors, reported with line and column.
+  So is a `MILLSTREAM_` variable that looks like a typo of a setting.
 - **Restrictions.** The broker refuses to start if a setting that restricts access would not be enforced and a listener would stay
   open: if its name is misspelled, its listener does not exist, or `listener.name.NAME.ssl.client.auth=required` is set on a listener
   without TLS. Other security settings that no listener can apply cause a warning.
@@ -91,13 +92,13 @@ With empty data directories, a controller does the following. To choose otherwis
 
 | Configuration | The controller |
 |--|--|
-| Names only this node | Starts a new cluster, with `cluster_id` or a random id |
+| Names only this node | Refuses to start. With [automatic formatting](../operate/install.md#start), it starts a new cluster, with `cluster_id` or a random id |
 | `cluster_id`, and several `controller.quorum.voters` | Is a voter of that static quorum |
 | `cluster_id`, and a bootstrap server that is another node | Follows that quorum, and waits to be added as a voter |
-| No `cluster_id`, and other controllers | Refuses to start. A combined node with only one bootstrap server warns, and starts a cluster with a random id |
+| No `cluster_id`, and other controllers | Refuses to start |
 
 So once a quorum has several voters, **list all of them on every controller**. One that lists only itself and then loses its disk
-starts a second cluster.
+cannot rejoin, and with automatic formatting starts a second cluster.
 
 A controller listener gives control over all metadata. A single node opens it only if it is as strict as some client listener:
 
@@ -146,7 +147,7 @@ nothing, so it works next to a running Millstream or Kafka broker. Run it as the
 | CPUs | A core is pinned to a CPU that the process may not use; `reactor = "ring"` without io_uring | Two cores have one CPU; `cpu` without pinning; more cores than CPUs, or than fit the memory |
 | Memory | | The cores' caches and buffers exceed 90 % of the memory or of the cgroup's limit |
 | Addresses | A listener's address is not one of this machine; an HTTP port is also another listener's | A port is in use, which a start needs to be free |
-| Data directories | One cannot be written, belongs to another node or cluster, or is listed twice; a cluster member's are not formatted and `cluster_id` is not set | One of several has failed; less free space than `reserve_bytes` |
+| Data directories | None is set; one cannot be written, belongs to another node or cluster, or is listed twice; they are not formatted, and the node [would not format them](#kinds-of-node) | One of several has failed; less free space than `reserve_bytes` |
 
 It connects to no controller or identity provider, and reads only the nodes in the metadata log:
 [`check-data-dir`](../operate/migrate.md) checks the rest. In a cluster, it reports a SASL mechanism that nodes cannot use with each
@@ -172,7 +173,7 @@ and contains nothing quoted. It may also contain Millstream's own settings.
   validates tokens or creates TLS engines also prevents startup.
 - All values of `process.roles` work, with static and dynamic quorums: see [above](#kinds-of-node). A cluster that uses ZooKeeper must
   migrate to KRaft first.
-- On a single node every topic gets one replica, regardless of the replication factors in the file.
+- `log.dirs` or `log.dir` must be set, because Kafka's default is a temporary directory.
 - Kafka's file, directory and variable providers work, as in Strimzi's files; a provider plug-in is an error. The JAAS file that
   `KAFKA_OPTS` names is read.
 

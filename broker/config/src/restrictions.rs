@@ -104,6 +104,24 @@ pub(crate) struct Restrictions<'a> {
     listeners: Vec<Declared>,
 }
 
+/// The settings whose defaults keep fewer records, or fewer copies, than their author may have asked for.
+pub(crate) const PROTECTING: [&str; 8] = [
+    "log.retention.ms",
+    "log.retention.minutes",
+    "log.retention.hours",
+    "log.cleanup.policy",
+    "offsets.retention.minutes",
+    "min.insync.replicas",
+    "default.replication.factor",
+    "offsets.topic.replication.factor",
+];
+
+/// Returns the name of which `wrong` is a typo.
+fn intended_by(wrong: &str, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
+    let (edits, name) = names.map(|it| (levenshtein(wrong, &it.replace('_', ".")), it)).min()?;
+    (edits <= if name.len() < 12 { 1 } else { 2 }).then_some(name)
+}
+
 impl<'a> Restrictions<'a> {
     pub(crate) fn new(values: &'a Values, cores: &[Values]) -> Self {
         Self { values, listeners: listeners::declared(values, cores) }
@@ -123,10 +141,7 @@ impl<'a> Restrictions<'a> {
         let is_scoped = name.starts_with("listener");
         let suffixes = name.match_indices('.').filter(|_| is_scoped).map(|(at, _)| &name[at + 1..]);
         let (intended, is_unprefixed) = std::iter::once(name.as_str()).chain(suffixes).find_map(|wrong| {
-            let near =
-                RESTRICTING.iter().map(|(it, ..)| (levenshtein(wrong, &it.replace('_', ".")), *it)).min();
-            let (_, intended) = near.filter(|(edits, it)| *edits <= if it.len() < 12 { 1 } else { 2 })?;
-            Some((intended, wrong == name))
+            Some((intended_by(wrong, RESTRICTING.iter().map(|it| it.0))?, wrong == name))
         })?;
         // The correct spelling wins, unless the other value is known to be stricter.
         let is_ordered = RESTRICTING
@@ -139,6 +154,18 @@ impl<'a> Restrictions<'a> {
         let message = format!(
             "unknown setting that looks like `{intended}`, which would not be enforced; correct or remove it"
         );
+        Some(Problem { origin: origin.clone(), message })
+    }
+
+    /// Returns an error for an unknown name that looks like a typo of one of `names`, which is not set.
+    pub(crate) fn misspelt_among(
+        &self,
+        name: &str,
+        names: impl Iterator<Item = &'static str>,
+        origin: &Origin,
+    ) -> Option<Problem> {
+        let intended = intended_by(name, names).filter(|it| self.values.given(*it).is_none())?;
+        let message = format!("unknown setting that looks like `{intended}`; correct or remove it");
         Some(Problem { origin: origin.clone(), message })
     }
 

@@ -16,6 +16,11 @@ use super::{providers, sasl};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommandLine {
     pub dev: bool,
+    /// Whether a lone node may found a cluster in unformatted directories. By default, only with `dev` and in
+    /// the container image.
+    pub auto_format: Option<bool>,
+    /// The topics to create before clients are accepted.
+    pub topics: Vec<InitialTopic>,
     pub data_dir: Option<PathBuf>,
     /// host:port
     pub listen: Option<String>,
@@ -31,6 +36,12 @@ pub struct CommandLine {
     /// Whether the configuration is for another machine. Placeholders then replace the content of the files
     /// and variables that it refers to.
     pub is_offline: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InitialTopic {
+    pub name: String,
+    pub partitions: i32,
 }
 
 /// The inputs from which a configuration is built.

@@ -333,6 +333,18 @@ fn unknown_variables_only_cause_a_warning() {
     assert_eq!(config.warnings, ["MILLSTREAM_SERVICE_HOST does not match any setting and is ignored"]);
 }
 
+#[test]
+fn a_typo_does_not_leave_records_to_the_defaults() {
+    let variable = load_all("", &[("MILLSTREAM_LOG_RETENTION_HOUR", "-1")], &CommandLine::default());
+    assert!(variable.unwrap_err().to_string().contains("looks like `log.retention.hours`"));
+    let load = |settings: &str| {
+        let overrides = settings.split(' ').map(str::to_owned).collect();
+        load_all("", &[], &CommandLine { overrides, ..CommandLine::default() })
+    };
+    assert!(load("min.insync.replica=2").unwrap_err().to_string().contains("like `min.insync.replicas`"));
+    assert!(load("min.insync.replica=2 min.insync.replicas=2").is_ok() && load("num.partitons=2").is_ok());
+}
+
 /// Compares the table with the types, defaults and update modes recorded from Kafka.
 const MEMBER: &str = "process.roles = 'broker'\nnode.id = 2\ncontroller.quorum.bootstrap.servers = 'c:9093'";
 

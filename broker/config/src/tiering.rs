@@ -123,14 +123,11 @@ impl DynamicTiering {
 impl Config {
     /// Returns `__remote_log_metadata` as it is created in a cluster of `brokers`.
     pub fn remote_metadata_topic(&self, brokers: usize) -> CreatableTopic {
-        let (replication_factor, min_isr) = match self.may_be_single_node() && brokers <= 1 {
-            true => (1, 1),
-            false => self.replication_in_cluster(
-                RLMM_CONFIG_REMOTE_LOG_METADATA_TOPIC_REPLICATION_FACTOR,
-                RLMM_CONFIG_REMOTE_LOG_METADATA_TOPIC_MIN_ISR,
-                brokers,
-            ),
-        };
+        let (replication_factor, min_isr) = self.replication_in_cluster(
+            RLMM_CONFIG_REMOTE_LOG_METADATA_TOPIC_REPLICATION_FACTOR,
+            RLMM_CONFIG_REMOTE_LOG_METADATA_TOPIC_MIN_ISR,
+            brokers,
+        );
         let config = |name: &str, value: &str| CreatableTopicConfig {
             name: name.to_owned(),
             value: Some(value.to_owned()),

@@ -88,6 +88,11 @@ impl Node<'_> {
                 "listener {name} has no authentication, so whoever reaches `{address}` could act as one of \
                  its clients; listen on 127.0.0.1, set `{allow_anonymous}=true`, or {other_listener}"
             )
+        } else if uses_sasl && is_public && values.given(HTTP_TLS).is_none() {
+            format!(
+                "`{address}` would receive passwords in clear text; listen on 127.0.0.1, set `http_tls=true`, \
+                 or set `http_tls=false` if a proxy or the network protects them"
+            )
         } else {
             return Ok(());
         })

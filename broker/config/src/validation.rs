@@ -16,8 +16,8 @@ use super::listeners::{self, HttpListener, Listener};
 use super::tiering::TieringConfig;
 use super::values::{Origin, Problem, Values};
 use super::{
-    Core, ReadStoredNodes, STANDALONE_REPLICATION_FACTOR, Sources, access, broker_settings, console, groups,
-    groups_claims, kafka_file, log_dirs, membership, or_record, pins, replication, roles, upstream,
+    Core, ReadStoredNodes, Sources, access, console, groups, groups_claims, kafka_file, log_dirs, membership,
+    or_record, pins, replication, roles, upstream,
 };
 
 /// The parts of a configuration that depend on several settings. They are incomplete if there is a problem.
@@ -123,10 +123,11 @@ fn replication_factor_warnings(
         Kind::Unknown if sources.command_line.is_offline => "if this is a single node,",
         _ => return Vec::new(),
     };
-    let factors = broker_settings::REPLICATION_FACTORS.map(|name| (name, values.get(name)));
-    let unused = factors.into_iter().filter(|it| it.1 > i32::from(STANDALONE_REPLICATION_FACTOR));
-    unused
-        .map(|(name, factor)| format!("`{name}` is {factor}, but {reason} topics get one replica"))
+    let factors =
+        [DEFAULT_REPLICATION_FACTOR, OFFSETS_TOPIC_REPLICATION_FACTOR].map(|name| (name, values.get(name)));
+    let unmet = factors.into_iter().filter(|(_, factor)| *factor > 1);
+    unmet
+        .map(|(name, factor)| format!("`{name}` is {factor}, but {reason} topics that use it are refused"))
         .collect()
 }
 

@@ -11,6 +11,7 @@ const PREFIX: &str = "MILLSTREAM_";
 pub(crate) const IN_IMAGE: &str = "MILLSTREAM_IN_IMAGE";
 /// Variables that are not settings and are read elsewhere.
 const OTHERS: &[&str] = &[
+    "MILLSTREAM_AUTO_FORMAT",
     "MILLSTREAM_LOG",
     "MILLSTREAM_CONFIG",
     "MILLSTREAM_BOOTSTRAP",

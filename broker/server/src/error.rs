@@ -22,6 +22,8 @@ pub enum ServerError {
     Metadata(String),
     #[error("{0}")]
     Membership(String),
+    #[error("cannot create topic {name}: {why}")]
+    InitialTopic { name: String, why: String },
     #[error("object store: {0}")]
     ObjectStore(#[from] tiering::store::StoreError),
 }

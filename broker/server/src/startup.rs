@@ -32,6 +32,7 @@ mod controller;
 pub mod data_dirs;
 mod growth;
 pub mod initial_quorum;
+mod initial_topics;
 pub mod keys;
 mod listeners;
 mod logs;
@@ -240,6 +241,7 @@ impl<'a> Startup<'a> {
         start_periodic_tasks(self.shard).await;
         let keys = self.shard.auth.load_security_keys().await;
         keys.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
+        initial_topics::create(self.shard).await?;
         listeners::listen(self.shard).await?;
         if let Controller::Remote(_, lifecycle) = &controller {
             // Order: unfence last, because the controller assigns leaderships immediately.

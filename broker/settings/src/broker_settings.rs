@@ -18,8 +18,6 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use self::UpdateMode::{ClusterWide, PerBroker, ReadOnly};
-use self::groups::keys::OFFSETS_TOPIC_REPLICATION_FACTOR;
-use self::topics::keys::DEFAULT_REPLICATION_FACTOR;
 use crate::live_settings::LIVE_SETTINGS;
 use crate::setting::Default::{self, Null, Required, Text};
 use crate::setting::Importance::{self, High, Low, Medium};
@@ -138,9 +136,6 @@ pub const SINGLE_NODE: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.replication.factor", "1"),
     ("share.coordinator.state.topic.min.isr", "1"),
 ];
-
-/// The replication factors of new topics and of the offsets topic. A standalone node always uses 1.
-pub const REPLICATION_FACTORS: [Key<i32>; 2] = [DEFAULT_REPLICATION_FACTOR, OFFSETS_TOPIC_REPLICATION_FACTOR];
 
 /// Settings that Kafka passes to its authorizer. DescribeConfigs shows that they are set, but not their
 /// values.

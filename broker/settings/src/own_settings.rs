@@ -65,7 +65,7 @@ table! {
          device has accepted it, which a power loss may undo.") => DURABILITY: Durability, durability;
     node("reserve_bytes", Long, Text("268435456"), AtLeast(0), Medium, Honoured,
         "Free space to keep on each data directory's disk; below it, writes are rejected while reads and \
-         deletions continue.") => RESERVE_BYTES: u64, reserve_bytes;
+         deletions continue. The default is at most a tenth of the smallest of these disks.") => RESERVE_BYTES: u64, reserve_bytes;
     node("disk_timeout_ms", Long, Text("30000"), AtLeast(1000), Medium, Honoured,
         "How long an operation on a data directory may take. Beyond that its disk counts as hung: the broker \
          is not ready, and leaves that disk's partitions to other replicas.") => DISK_TIMEOUT_MS: u64, disk_timeout_ms;
@@ -181,7 +181,8 @@ table! {
         "Whether the web console and the API under `/v1` are served at `http_listen`, or at 127.0.0.1:9080 if \
          that is not set. `--dev` enables it.") => CONSOLE: bool;
     node("console_writes", Boolean, Text("false"), Any, Medium, Honoured,
-        "Whether the console and its API may change anything, as far as the user's ACLs allow.") => CONSOLE_WRITES: bool;
+        "Whether the console and its API may change anything, as far as the user's ACLs allow. `--dev` \
+         enables it on a loopback address.") => CONSOLE_WRITES: bool;
     node("console_listener", String, Null, Any, Low, Honoured,
         "The listener that the console connects to with its users' credentials. The default is the first \
          one with SASL, or else the first.") => CONSOLE_LISTENER: Option<String>;

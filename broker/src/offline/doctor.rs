@@ -67,7 +67,7 @@ struct Report {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     arguments.start.reject_split_secret()?;
     // A bundle is most needed when the broker does not start.
-    let (config, problems) = match arguments.start.load_without_metadata() {
+    let (mut config, problems) = match arguments.start.load_without_metadata() {
         Ok(config) => (config, None),
         Err(problems) => match arguments.start.load_data_dir_only() {
             Ok(defaults) if arguments.bundle.is_some() => (defaults, Some(problems)),
@@ -80,6 +80,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Err(Failure::usage(format!("{} contains neither proc nor sys", root.display())));
     }
     let bundle = arguments.bundle.clone().map(SupportBundle::reserve).transpose()?;
+    if arguments.root.is_none() {
+        crate::process::preflight::fit_reserve(&mut config);
+    }
     let mut setup = machine_setup::of(&config, arguments.start.configures_anything());
     if problems.is_some() && !arguments.start.has_data_dir() {
         // Only a running broker can show the directories.

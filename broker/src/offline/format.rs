@@ -1,5 +1,4 @@
-//! `millstream format`: writes `meta.properties` and the bootstrap snapshot before the first start, for when
-//! the IDs or the first voters must be chosen explicitly.
+//! `millstream format`: writes `meta.properties` and the bootstrap snapshot before the first start.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and write plain files")]
 
 use std::fs::{self, DirBuilder, File};
@@ -18,17 +17,17 @@ use storage::checkpoint::{MetaProperties, parse_meta_properties, print_meta_prop
 use storage::format::{META_PROPERTIES, TEMP_SUFFIX};
 
 use crate::process::data_dirs::OWNER_ONLY;
+use crate::process::founding;
 
 mod bootstrap_snapshot;
 mod plan;
 
 use plan::Plan;
-pub(crate) use plan::all_dirs;
 
 #[derive(clap::Args, Default)]
 #[command(after_help = "\
-A node formats new directories automatically. Use this command to choose the cluster ID, or the first voters \
-of a dynamic quorum. The files are the same as those of Apache Kafka's kafka-storage.
+Run it once, as the broker's user, before a node's first start. It can also choose the cluster ID, and the first \
+voters of a dynamic quorum. The files are the same as those of Apache Kafka's kafka-storage.
 
 Examples:
   millstream format /var/lib/millstream
@@ -90,6 +89,10 @@ fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure>
         return Err(Failure::failed(text).hint("format the directories one at a time"));
     }
     let (unformatted, cluster_id) = survey(&plan, arguments.ignore_formatted)?;
+    // With its cluster's ID, a directory that has lost only that file gets it back.
+    if cluster_id.is_none() || matches!(plan.quorum, Some(InitialQuorum::Voters(_))) {
+        unformatted.iter().try_for_each(|dir| founding::check_no_data(dir)).map_err(Failure::failed)?;
+    }
     let (cluster_id, node_id) =
         (cluster_id.map_or_else(|| random_id().map(|it| it.to_string()), Ok)?, plan.node_id);
     // Parsed here instead of by clap, whose error message would echo the password.

@@ -4,9 +4,10 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use clap::builder::BoolishValueParser;
 use cli::failure::Failure;
-use config::values::Origin;
-use config::{CommandLine, Config, ConfigError, CoreCountSource, Sources, kafka_variables, secrets};
+use cluster::controller::invalid_topic_name;
+use config::{CommandLine, Config, ConfigError, InitialTopic, Sources, kafka_variables, secrets};
 
 use super::logging::{self, LogFormat};
 use crate::offline::stored_nodes;
@@ -16,17 +17,27 @@ use crate::offline::stored_nodes;
   millstream start --dev
   millstream start --config /etc/millstream/broker.toml
   millstream start /opt/kafka/config/server.properties --override num.partitions=8
-  millstream start --dev --listen 127.0.0.1:9192 --set num.partitions=8")]
+  millstream start --dev --listen 127.0.0.1:9192 --set num.partitions=8
+  millstream start --dev --topic orders:6 --topic payments:1")]
 #[group(id = "start")]
 pub(crate) struct Arguments {
     /// Configuration file: TOML that uses Kafka's setting names, or Apache Kafka's server.properties
     #[arg(value_name = "FILE", conflicts_with = "config")]
     file: Option<PathBuf>,
     /// Development mode: listen on 127.0.0.1:9092, store data in ./millstream-data, do not pin cores to
-    /// CPUs, and serve the console on 127.0.0.1:9080, the schema registry on :8081 and the REST proxy on
-    /// :8082
+    /// CPUs, form groups without delay, and serve a console that can write on 127.0.0.1:9080, the schema
+    /// registry on :8081 and the REST proxy on :8082
     #[arg(long)]
     dev: bool,
+    /// Create a topic before clients are accepted, unless it exists; may be repeated
+    #[arg(long = "topic", value_name = "NAME:PARTITIONS", requires = "dev", value_parser = initial_topic)]
+    topics: Vec<InitialTopic>,
+    /// Let a single node start a new cluster if its data directories are not formatted, which an unmounted
+    /// disk causes too. The default with --dev and in the container image
+    #[arg(long, env = "MILLSTREAM_AUTO_FORMAT", value_name = "BOOL", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = BoolishValueParser::new())]
+    auto_format: Option<bool>,
     /// The same as FILE
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -81,7 +92,8 @@ impl Arguments {
     /// Whether there is a file, a setting on the command line, or the container image's variables.
     pub(crate) fn configures_anything(&self) -> bool {
         let is_in_image = kafka_variables::are_read(&environment());
-        self.file().is_some() || self.command_line(false) != CommandLine::default() || is_in_image
+        let settings = CommandLine { auto_format: None, ..self.command_line(false) };
+        self.file().is_some() || settings != CommandLine::default() || is_in_image
     }
 
     /// Fails if FILE does not exist and may be part of a secret that the shell split off, which an error must
@@ -98,30 +110,12 @@ impl Arguments {
 
     /// Loads the configuration. An offline one is for another machine, and cannot be started.
     pub(crate) fn load(&self, is_offline: bool) -> Result<Config, String> {
-        self.load_with(is_offline, load_for_start)
+        load_file(self.file(), &self.command_line(is_offline), load_for_start)
     }
 
     /// Loads the configuration without reading the metadata log, whose disk may hang.
     pub(crate) fn load_without_metadata(&self) -> Result<Config, String> {
-        self.load_with(false, Config::load)
-    }
-
-    fn load_with(&self, is_offline: bool, load: Load) -> Result<Config, String> {
-        let mut config = load_file(self.file(), &self.command_line(is_offline), load)?;
-        let is_file_used = config.core_count_source != CoreCountSource::Cpus
-            || config.values.iter().any(|(_, it)| matches!(it.origin, Origin::File { .. }));
-        if let Some(file) = self.file().filter(|_| !is_file_used) {
-            config
-                .warnings
-                .push(format!("no setting of {} is in effect; check that it is not empty", file.display()));
-        }
-        if ["log.dirs", "log.dir"].iter().all(|name| config.values.given(name).is_none()) {
-            let dir = config.log_dirs[0].display();
-            config
-                .warnings
-                .push(format!("`log.dirs` is not set, so records are in the temporary directory {dir}"));
-        }
-        Ok(config)
+        load_file(self.file(), &self.command_line(false), Config::load)
     }
 
     /// Loads the defaults and `--data-dir`, without the file, the environment or any other flag.
@@ -141,6 +135,8 @@ impl Arguments {
     fn command_line(&self, is_offline: bool) -> CommandLine {
         CommandLine {
             dev: self.dev,
+            auto_format: self.auto_format,
+            topics: self.topics.clone(),
             data_dir: self.data_dir.clone(),
             listen: self.listen.clone(),
             http: self.http.clone(),
@@ -150,6 +146,16 @@ impl Arguments {
             ..self.flags.command_line()
         }
     }
+}
+
+fn initial_topic(text: &str) -> Result<InitialTopic, String> {
+    let (name, count) = text.split_once(':').ok_or("add the number of partitions, as in orders:3")?;
+    if let Some(reason) = invalid_topic_name(name) {
+        return Err(reason);
+    }
+    let partitions = count.parse().ok().filter(|count| *count > 0);
+    let partitions = partitions.ok_or("the number of partitions must be 1 or more")?;
+    Ok(InitialTopic { name: name.to_owned(), partitions })
 }
 
 pub(crate) fn run(arguments: &Arguments) -> ExitCode {

@@ -24,6 +24,7 @@ use storage::format::{META_PROPERTIES, METADATA_LOG, PARTITION_METADATA, TEMP_SU
 
 use super::dir_access::{check_creatable, check_writable, other_owner_note, owner_hint, split_existing};
 use super::dir_lock::{DirLock, LockError};
+use super::founding;
 
 /// One data directory while it is being inspected.
 struct OpenedDir {
@@ -49,8 +50,6 @@ pub(super) struct Survey {
     locks: Vec<DirLock>,
     /// Whether there is no metadata log yet.
     pub(super) is_new: bool,
-    /// Whether a new cluster is started although the configuration names another controller.
-    is_separate: bool,
     /// The directories whose metadata logs are set aside.
     duplicate_logs: Vec<PathBuf>,
     /// A message for each directory that the broker would run without.
@@ -62,9 +61,10 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Lists every data directory and validates its identity. `is_only_controller` is whether the
+    /// Lists every data directory and validates its identity. `is_founder` is whether the
     /// configuration names no controller but this node.
-    pub(super) fn of(config: &Config, access: Access, is_only_controller: bool) -> Result<Self, ServerError> {
+    pub(super) fn of(config: &Config, access: Access, is_founder: bool) -> Result<Self, ServerError> {
+        check_before_creating(config, is_founder).map_err(ServerError::DataDir)?;
         let mut opener = Opener { access, locks: Vec::new(), in_use: Vec::new() };
         let (mut opened, mut failures) = (Vec::new(), Vec::new());
         for path in &config.log_dirs {
@@ -86,11 +86,8 @@ impl Survey {
             return Err(failures.remove(0).into());
         }
         let known_id = cluster_id(config, &opened)?;
-        // A cluster with a random id cannot be mistaken for the one that the configuration names.
-        let is_separate = known_id.is_none() && !is_only_controller && config.may_be_single_node();
-        let is_founder = is_only_controller || is_separate;
-        let cluster_id = match known_id {
-            Some(id) => id,
+        let cluster_id = match &known_id {
+            Some(id) => id.clone(),
             None if is_founder => random_id()?.to_string(),
             None => return Err(unknown_cluster(config, &opened)),
         };
@@ -101,32 +98,29 @@ impl Survey {
             opened.iter_mut().for_each(read_owners);
         }
         let other_owner = opened.iter().find_map(|dir| other_owner_note(&dir.path));
+        let unformatted = opened.iter().filter(|dir| dir.properties.is_none());
+        let unformatted: Vec<PathBuf> = unformatted.map(|dir| dir.path.clone()).collect();
         let mut found: Vec<DataDir> = opened.into_iter().map(|dir| dir.found).collect();
         let duplicate_logs =
             if config.has_controller_role() { Vec::new() } else { take_duplicate_logs(&mut found) };
         let located = find_metadata_log(config, is_founder, &found, log_dirs, configured)
             .map_err(ServerError::DataDir)?;
         let (MetadataLog::Found(metadata_log) | MetadataLog::New(metadata_log)) = located;
+        let is_new = matches!(located, MetadataLog::New(_));
+        if is_founder && is_new {
+            let allowed = founding::check_formattable(config, &unformatted, known_id.as_deref());
+            allowed.map_err(ServerError::DataDir)?;
+        }
         let offline = |it: &DirError| format!("{}; its partitions are offline until the next start", it.text);
         Ok(Self {
             dirs: DataDirs { cluster_id, found, log_dirs, metadata_log, is_founder },
             locks: opener.locks,
-            is_separate,
-            is_new: matches!(located, MetadataLog::New(_)),
+            is_new,
             duplicate_logs,
             offline: failures.iter().map(offline).collect(),
             in_use: opener.in_use,
             other_owner,
         })
-    }
-
-    pub(super) fn separate_cluster_warning(&self, config: &Config) -> Option<String> {
-        let other = config.quorum.bootstrap.first().filter(|_| self.is_separate)?;
-        Some(format!(
-            "this node starts a cluster of its own, although {other} in \
-             `controller.quorum.bootstrap.servers` seems to be another node. To join that node, set \
-             `cluster_id` and start with empty data directories"
-        ))
     }
 
     /// Formats the directories of a new cluster. Others are formatted only after they are validated against
@@ -145,6 +139,22 @@ impl Survey {
         }
         Ok((dirs, self.locks))
     }
+}
+
+/// Returns the metadata log's directory, followed by the other log directories.
+pub(crate) fn all_dirs(log_dirs: &[PathBuf], config: &Config) -> Vec<PathBuf> {
+    let others = log_dirs.iter().filter(|dir| Some(*dir) != config.metadata_log_dir.as_ref());
+    config.metadata_log_dir.iter().chain(others).cloned().collect()
+}
+
+/// Refuses what it can before a directory is created on an empty mount point.
+fn check_before_creating(config: &Config, is_founder: bool) -> Result<(), String> {
+    founding::check_configured(config)?;
+    let dirs = all_dirs(&config.log_dirs, config);
+    if is_founder && dirs.iter().all(|dir| founding::is_blank(dir)) {
+        founding::check_formattable(config, &dirs, config.cluster_id.as_deref())?;
+    }
+    Ok(())
 }
 
 /// Disregards all metadata logs if there are several, so that the log is fetched again, and returns their

@@ -47,12 +47,8 @@ enum DirectoryState {
 }
 
 /// Returns the data directory of another image that is on a mounted volume, unless the image's own directory
-/// has data. One with data is chosen even if it is not writable: an error is better than an empty broker.
+/// has data. One that is not writable is chosen first, so that the start fails.
 fn directory_on_volume(mounts: &str, state: impl Fn(&Path) -> DirectoryState) -> Option<&'static str> {
-    let own = OWN_DIRECTORY.trim_start_matches("log.dirs=");
-    if state(Path::new(own)) == DirectoryState::HasData {
-        return None;
-    }
     let volumes: Vec<_> = kafka_variables::volumes(mounts).collect();
     let find = |wanted| {
         OTHER_DIRECTORIES.iter().copied().find(|dir| {
@@ -60,17 +56,20 @@ fn directory_on_volume(mounts: &str, state: impl Fn(&Path) -> DirectoryState) ->
             volumes.iter().any(|volume| dir.starts_with(volume)) && state(dir) == wanted
         })
     };
-    find(DirectoryState::HasData).or_else(|| find(DirectoryState::Writable))
+    let is_own_used =
+        state(Path::new(OWN_DIRECTORY.trim_start_matches("log.dirs="))) == DirectoryState::HasData;
+    let usable = find(DirectoryState::HasData).or_else(|| find(DirectoryState::Writable));
+    find(DirectoryState::Unusable).or(usable.filter(|_| !is_own_used))
 }
 
 fn state_of(dir: &Path) -> DirectoryState {
     let existing = dir.ancestors().find(|it| it.exists()).unwrap_or(dir);
-    if dir.join(META_PROPERTIES).exists() {
-        DirectoryState::HasData
-    } else if rustix::fs::access(existing, Access::WRITE_OK).is_ok() {
-        DirectoryState::Writable
-    } else {
+    if rustix::fs::access(existing, Access::WRITE_OK | Access::EXEC_OK).is_err() {
         DirectoryState::Unusable
+    } else if dir.join(META_PROPERTIES).exists() {
+        DirectoryState::HasData
+    } else {
+        DirectoryState::Writable
     }
 }
 
@@ -97,7 +96,8 @@ mod tests {
         check(&[own, data], &[], Some(data));
         check(&["/var/lib/kafka"], &[], Some(data));
         check(&["/bitnami"], &[], Some("/bitnami/kafka/data"));
-        check(&[data], &[(data, Unusable)], None);
+        check(&[data], &[(data, Unusable)], Some(data));
+        check(&[own, data, logs], &[(own, HasData), (data, HasData), (logs, Unusable)], Some(logs));
         check(&[data, logs], &[(logs, HasData)], Some(logs));
         check(&[own, data], &[(own, HasData), (data, HasData)], None);
     }

@@ -7,6 +7,7 @@ mod cores;
 mod founder;
 
 use std::fs::File;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use config::Config;
 use indicatif::HumanBytes;
 use reactor::runtime::Options;
 use reactor::{Environment, Plan};
+use rustix::fs::{StatVfs, statvfs};
 use security::jaas::JaasFile;
 use security::java_options::JavaOptions;
 use security::sasl::jwt::Jwks;
@@ -76,11 +78,12 @@ fn run(config: &mut Config, access: Access, findings: &mut Findings) -> Result<P
     let keys = check_listeners(config, findings)?;
     check_other_files(config, &mut findings.warnings);
     config.tiering.iter().try_for_each(|tiering| StoreService::check(&tiering.store))?;
+    check_default_store(config)?;
     let host = reactor::runtime::inspect_host(&Plan { data_dirs: Vec::new(), ..config.runtime_plan() })?;
     cores::check(config, &host, findings);
     let options = cores::resolve_options(config, &host, findings)?;
     let dirs = Survey::of(config, access, founder::is_only_controller(config))?;
-    findings.warnings.extend(dirs.separate_cluster_warning(config));
+    fit_reserve(config);
     // A dynamic setting may replace this key, which only a start finds out by loading the metadata.
     if access == Access::ReadOnly || (dirs.is_new && config.may_be_single_node()) {
         keys::check_http(config)?;
@@ -111,9 +114,36 @@ fn check_listeners(config: &mut Config, findings: &mut Findings) -> Result<AllKe
     check(config, &mut findings.warnings)
 }
 
-fn space_warning(dir: &Path, reserve_bytes: u64) -> Option<String> {
+/// The default store is beside the first data directory, and so on another disk if that is a mount point.
+fn check_default_store(config: &Config) -> Result<(), ServerError> {
+    let location = config.tiering.as_ref().map(|it| &it.store.location);
+    let Some(Location::Directory { root, is_default: true }) = location else { return Ok(()) };
+    let device = |path: &Path| split_existing(path).0.metadata().map(|it| it.dev()).ok();
+    if root.exists() || device(root) == device(&config.log_dirs[0]) {
+        return Ok(());
+    }
+    Err(ServerError::DataDir(format!(
+        "tiered storage needs a bucket or `rsm.config.storage.root`: the default, {}, is not on the data \
+         directory's disk",
+        root.display()
+    )))
+}
+
+/// Fits the default reserve to the smallest disk of the data directories.
+pub(crate) fn fit_reserve(config: &mut Config) {
+    let disks = config.log_dirs.iter().filter_map(|dir| disk_of(dir));
+    if let Some(bytes) = disks.map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize)).min() {
+        config.fit_reserve(bytes);
+    }
+}
+
+fn disk_of(dir: &Path) -> Option<StatVfs> {
     // Some filesystems report no size.
-    let disk = rustix::fs::statvfs(split_existing(dir).0).ok().filter(|disk| disk.f_blocks > 0)?;
+    statvfs(split_existing(dir).0).ok().filter(|disk| disk.f_blocks > 0)
+}
+
+fn space_warning(dir: &Path, reserve_bytes: u64) -> Option<String> {
+    let disk = disk_of(dir)?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     (free < reserve_bytes).then(|| {
         let (dir, free, reserve) = (dir.display(), HumanBytes(free), HumanBytes(reserve_bytes));

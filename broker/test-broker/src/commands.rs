@@ -39,14 +39,15 @@ pub struct Outcome {
     pub err: String,
 }
 
-/// A command without the `MILLSTREAM_*` variables and the profiles of the user who runs the test.
+/// A command without the `MILLSTREAM_*` variables and the profiles of the user who runs the test. A broker
+/// formats its new directories.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     let variables = env::vars_os().map(|(name, _)| name);
     for name in variables.filter(|name| name.to_string_lossy().starts_with("MILLSTREAM_")) {
         command.env_remove(name);
     }
-    command.env("XDG_CONFIG_HOME", "/nonexistent");
+    command.env("MILLSTREAM_AUTO_FORMAT", "true").env("XDG_CONFIG_HOME", "/nonexistent");
     command
 }
 

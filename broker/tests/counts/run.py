@@ -51,7 +51,7 @@ class Broker:
         flags = ["-std=c23", "-O2", "-Wall", "-Werror", "-fno-builtin", "-shared", "-fPIC"]
         subprocess.run(["cc", *flags, source, "-o", preload], check=True)
         callgrind = ["valgrind", "-q", "--tool=callgrind"]
-        command = [*(callgrind if is_profiled else []), binary, "start", "--config", "broker.toml"]
+        command = [*(callgrind if is_profiled else []), binary, "start", "--auto-format", "--config", "broker.toml"]
         variables = {"LD_PRELOAD": preload, "COUNTERS": self._counters, "SLOWDOWN": str(SLOWDOWN if is_profiled else 1)}
         self._process = subprocess.Popen(command, cwd=directory, env=os.environ | variables, stdout=subprocess.DEVNULL)
 

@@ -179,19 +179,12 @@ fn offline_check_needs_nothing_from_the_machine_that_the_file_is_for() {
 }
 
 #[test]
-fn a_file_without_settings_or_without_a_data_directory_is_warned_of() {
+fn a_file_without_settings_is_refused() {
     let directory = TestDir::new("config-check-empty");
-    let path = directory.join("broker.toml");
-    for (content, expected) in
-        [("", [true, true]), ("# cores = 1\n", [true, true]), ("cores = 1\n", [false, true])]
-    {
+    for (name, content) in [("a.toml", ""), ("a.toml", "# cores = 1\n"), ("a.properties", "\n"), ("a", "")] {
+        let path = directory.join(name);
         fs::write(&path, content).unwrap();
-        let warnings = check(path.to_str().unwrap(), &["--offline"]).1["warnings"].to_string();
-        assert_eq!(
-            ["no setting of", "/tmp/kafka-logs"].map(|it| warnings.contains(it)),
-            expected,
-            "{warnings}"
-        );
+        fails(&check(path.to_str().unwrap(), &["--offline"]).0, 1, "the file is empty");
     }
 }
 

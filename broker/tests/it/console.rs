@@ -56,7 +56,7 @@ fn dev_mode_serves_the_console_on_a_free_loopback_port_without_metrics() {
         assert_eq!(http.get("/metrics").error(), "404 not_found");
         let session = http.get("/v1/session").json();
         let fields = ["user", "needs_sign_in", "allows_writes"].map(|it| session[it].clone());
-        assert_eq!(fields, [json!("ANONYMOUS"), json!(false), json!(false)]);
+        assert_eq!(fields, [json!("ANONYMOUS"), json!(false), json!(true)]);
     }
     let mut without = Server::start("console-off", &["--shards", "1", "--set", "console=false"]);
     without.until_banner();

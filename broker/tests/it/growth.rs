@@ -148,6 +148,10 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
     }
     assert_eq!(first.ok("cluster grow --dry-run").lines().next(), Some("There is nothing to do."));
     fails(&first.run("cluster decommission 3 --yes"), 1, "needs 3 brokers");
+    first.ok("topic create later --partitions 1");
+    wait_until(TIMEOUT, "the new topic has three replicas", || first.brokers("holds") == json!([13, 13, 13]));
+    first.ok("topic delete later --yes");
+    wait_until(TIMEOUT, "it is deleted", || second.brokers("holds") == json!([12, 12, 12]));
 
     send(&mut producer, "after");
     producer.commit().unwrap();

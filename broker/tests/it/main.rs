@@ -27,6 +27,7 @@ mod dynamic_config;
 mod effective_settings;
 mod fetch_waits;
 mod flight_recorder;
+mod founding;
 mod gateways;
 mod groups;
 mod growth;

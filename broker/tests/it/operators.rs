@@ -40,6 +40,7 @@ fn apache_kafka_configuration_is_accepted_unchanged() {
         assert_eq!(done.code, 0, "{done:?}\n{}", broker.log());
         done.out
     };
+    on(&["topic", "create", "orders", "--replication-factor", "1"], "");
     on(&["produce", "orders"], "a\n");
     assert_eq!(on(&["consume", "orders", "-e"], ""), "a\n");
     assert!(fs::read_to_string(data.join("meta.properties")).unwrap().contains("node.id=4"));

@@ -16,6 +16,6 @@ mod tests;
 pub use bundle::Bundle;
 pub use checks::diagnose;
 pub use facts::Facts;
-pub use finding::{Finding, Remedy, Severity};
+pub use finding::{Finding, Remedy, Severity, quote};
 pub use listing::Listing;
 pub use redaction::Redaction;

@@ -23,6 +23,9 @@ use crate::tiering_settings;
 use crate::topic_settings::{self, TOPIC_SETTINGS};
 use crate::write_caching;
 
+/// The replicas of a new topic in a cluster that grew from a single node, which `cluster grow` gives the others.
+const GROWN_REPLICAS: usize = 3;
+
 /// The topics to create. Each succeeds or fails on its own.
 #[derive(Clone, Debug)]
 pub struct CreateTopics {
@@ -257,12 +260,10 @@ impl Controller {
         })
     }
 
-    /// A node that started as a single node has a default of 1, and uses the configured one once it has
-    /// grown.
     fn default_replication_factor(&self) -> i16 {
-        let configured =
-            self.settings.statics.get("default.replication.factor").filter(|_| !self.is_single_node());
-        configured.and_then(|text| text.parse().ok()).unwrap_or(self.settings.default_replication_factor)
+        let has_grown = self.voters.iter().any(|id| *id != self.settings.node_id);
+        let replicas = if has_grown { self.image.brokers.len().clamp(1, GROWN_REPLICAS) } else { 1 };
+        self.settings.default_replication_factor.unwrap_or(replicas as i16)
     }
 
     /// Places the replicas of new partitions, each with at least one that can lead.

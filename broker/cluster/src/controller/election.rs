@@ -246,7 +246,7 @@ mod tests {
         let settings = Settings {
             node_id: 1,
             num_partitions: 1,
-            default_replication_factor: 1,
+            default_replication_factor: Some(1),
             delete_topic_enable: true,
             statics: Overrides::default(),
         };

@@ -32,7 +32,7 @@ impl Cluster {
         let settings = Settings {
             node_id: 1,
             num_partitions: 1,
-            default_replication_factor: 1,
+            default_replication_factor: Some(1),
             delete_topic_enable: true,
             statics: Overrides::default(),
         };

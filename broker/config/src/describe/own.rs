@@ -50,6 +50,7 @@ fn node_setting(setting: &Setting, config: &Config, layout: &Layout, cluster_id:
     line.value = match setting.name {
         "cluster_id" => Some(cluster_id.to_owned()),
         "schema_registry" => Some(config.schema_registry.is_enabled.to_string()),
+        "reserve_bytes" => Some(config.reserve_bytes.to_string()),
         "cores" => Some(config.cores.len().to_string()),
         "reactor" => Some(if layout.kind == Kind::Ring { "ring" } else { "portable" }.to_owned()),
         "helper_cpus" => (!layout.pinned_cpus.is_empty()).then(|| format_cpu_list(&config.helper_cpus)),

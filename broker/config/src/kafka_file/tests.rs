@@ -120,14 +120,14 @@ fn unsupported_settings_are_ignored_with_a_warning() {
     assert_eq!(
         config.warnings,
         [
-            "`default.replication.factor` is 3, but this is a single node: topics get one replica",
-            "`offsets.topic.replication.factor` is 3, but this is a single node: topics get one replica",
+            "`default.replication.factor` is 3, but this is a single node: topics that use it are refused",
+            "`offsets.topic.replication.factor` is 3, but this is a single node: topics that use it are refused",
             "server.properties: not supported yet, ignored: log.dir.failure.timeout.ms",
             "server.properties: unknown settings, ignored: confluent.support.metrics.enable, num.partitons (did \
              you mean `num.partitions`?), port (replaced by `listeners`)",
         ]
     );
-    assert_eq!((config.log_dirs.len(), config.offsets_topic.replication_factor), (2, 1));
+    assert_eq!((config.log_dirs.len(), config.offsets_topic.replication_factor), (2, 3));
     assert!(config.http.is_some());
     assert!(rejected("num.partitions=many").starts_with("server.properties:1:16: Invalid value many"));
     assert!(

@@ -40,7 +40,7 @@ fn combined_node_of_a_quorum_has_kafkas_defaults() {
         (config.offsets_topic.replication_factor, config.transactions_topic.replication_factor),
         (3, 3)
     );
-    assert_eq!((config.controller_settings().default_replication_factor, config.cores.len()), (3, 8));
+    assert_eq!((config.controller_settings().default_replication_factor, config.cores.len()), (Some(3), 8));
 }
 
 #[test]

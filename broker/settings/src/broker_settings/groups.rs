@@ -11,7 +11,7 @@ table! {
     row("offsets.topic.num.partitions", Int, Text("50"), AtLeast(1), High, ReadOnly, Honoured,
         "Number of partitions of the offsets topic.") => OFFSETS_TOPIC_NUM_PARTITIONS: i32;
     row("offsets.topic.replication.factor", Short, Text("3"), AtLeast(1), High, ReadOnly, Honoured,
-        "Replication factor of the offsets topic; 1 on a single node.") => OFFSETS_TOPIC_REPLICATION_FACTOR: i32;
+        "Replication factor of the offsets topic.") => OFFSETS_TOPIC_REPLICATION_FACTOR: i32;
     row("offsets.topic.segment.bytes", Int, Text("104857600"), AtLeast(1), High, ReadOnly, Honoured,
         "Segment size of the offsets topic.") => OFFSETS_TOPIC_SEGMENT_BYTES: i32;
     row("offsets.topic.compression.codec", Int, Text("0"), Any, High, ReadOnly, NotYet,

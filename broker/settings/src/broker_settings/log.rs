@@ -7,7 +7,7 @@ table! {
     row("log.dirs", List, Null, Elements { may_be_empty: false }, High, ReadOnly, Honoured,
         "Data directories, separated by commas; defaults to log.dir.") => LOG_DIRS: Option<Vec<String>>;
     row("log.dir", List, Text("/tmp/kafka-logs"), Elements { may_be_empty: false }, High, ReadOnly, Honoured,
-        "The data directory, if log.dirs is not set.") => LOG_DIR: Vec<String>;
+        "The data directory, if log.dirs is not set. A broker does not start with the default.") => LOG_DIR: Vec<String>;
     row("cordoned.log.dirs", List, Text(""), Elements { may_be_empty: true }, Medium, PerBroker, Honoured,
         "Data directories that get no new replicas, or `*` for all.");
     row("log.dir.failure.timeout.ms", Long, Text("30000"), AtLeast(1), Low, ReadOnly, NotYet,

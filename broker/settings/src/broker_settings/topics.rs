@@ -8,7 +8,7 @@ table! {
         "Default number of partitions of a new topic.") => NUM_PARTITIONS: i32, num_partitions;
     row("default.replication.factor", Int, Text("1"), Any, Medium, ReadOnly, Honoured,
         "Replication factor of topics that are created without one. A broker on which it is not set uses the \
-         controllers' setting. Always 1 on a single node.") => DEFAULT_REPLICATION_FACTOR: i32;
+         controllers' setting. Without it, a single node that has gained voters uses up to 3.") => DEFAULT_REPLICATION_FACTOR: i32;
     row("auto.create.topics.enable", Boolean, Text("true"), Any, High, ReadOnly, Honoured,
         "Whether a topic is created automatically when a client first requests it.")
         => AUTO_CREATE_TOPICS_ENABLE: bool, auto_create_topics_enable;

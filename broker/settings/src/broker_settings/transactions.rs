@@ -7,10 +7,10 @@ table! {
     row("transaction.state.log.num.partitions", Int, Text("50"), AtLeast(1), High, ReadOnly, Honoured,
         "Number of partitions of the transaction state topic.") => TRANSACTION_STATE_LOG_NUM_PARTITIONS: i32;
     row("transaction.state.log.replication.factor", Short, Text("3"), AtLeast(1), High, ReadOnly, Honoured,
-        "Replication factor of the transaction state topic; 1 on a single node.")
+        "Replication factor of the transaction state topic.")
         => TRANSACTION_STATE_LOG_REPLICATION_FACTOR: i32;
     row("transaction.state.log.min.isr", Int, Text("2"), AtLeast(1), High, ReadOnly, Honoured,
-        "min.insync.replicas of the transaction state topic; 1 on a single node.") => TRANSACTION_STATE_LOG_MIN_ISR: i32;
+        "min.insync.replicas of the transaction state topic.") => TRANSACTION_STATE_LOG_MIN_ISR: i32;
     row("transaction.state.log.segment.bytes", Int, Text("104857600"), AtLeast(1), High, ReadOnly, Honoured,
         "Segment size of the transaction state topic.") => TRANSACTION_STATE_LOG_SEGMENT_BYTES: i32;
     row("transaction.state.log.load.buffer.size", Int, Text("5242880"), AtLeast(1), High, ReadOnly, Accepted(DIRECT),

@@ -16,7 +16,7 @@ table! {
          or `storage.aws.` setting selects S3.");
     plugin("rsm.config.storage.root", String, Null, Any,
         "The directory store's root, which must exist and be shared by all brokers. A single node outside \
-         the container image defaults to its first data directory's name plus `-tier`.")
+         the container image defaults to its first data directory's name plus `-tier`, if that is on the same disk.")
         => RSM_CONFIG_STORAGE_ROOT: Option<String>;
     plugin("rsm.config.key.prefix", String, Null, Any,
         "Precedes every object's key, as in `prod/`. Each cluster in a bucket needs its own.");

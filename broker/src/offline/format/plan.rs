@@ -11,6 +11,8 @@ use server::startup::initial_quorum::InitialQuorum;
 
 use super::Arguments;
 use crate::process::command::load_config;
+use crate::process::data_dirs::all_dirs;
+use crate::process::founding;
 
 /// What to format.
 pub(super) struct Plan {
@@ -41,6 +43,9 @@ impl Plan {
         {
             return Err(Failure::usage(format!("--cluster-id is {flag}, but `cluster_id` is {setting}")));
         }
+        if dirs.is_empty() {
+            founding::check_configured(&config).map_err(Failure::usage)?;
+        }
         let plan = Self {
             dirs: all_dirs(if dirs.is_empty() { &config.log_dirs } else { dirs }, &config),
             node_id: config.node_id,
@@ -58,12 +63,6 @@ impl Plan {
         }
         Ok(plan)
     }
-}
-
-/// Returns the metadata log's directory, followed by the other log directories.
-pub(crate) fn all_dirs(log_dirs: &[PathBuf], config: &Config) -> Vec<PathBuf> {
-    let others = log_dirs.iter().filter(|dir| Some(*dir) != config.metadata_log_dir.as_ref());
-    config.metadata_log_dir.iter().chain(others).cloned().collect()
 }
 
 fn initial_quorum(

@@ -63,8 +63,8 @@ fn operations(http: &Http) -> Vec<(String, String, Value)> {
 }
 
 #[test]
-fn every_write_is_refused_by_default() {
-    let (_server, http) = start("console-read-only", &[]);
+fn every_write_is_refused_without_the_setting() {
+    let (_server, http) = start("console-read-only", &["console_writes=false"]);
     for (method, path, operation) in operations(&http) {
         assert_eq!(operation["x-write"] == true, method != "GET", "{method} {path}");
         if method != "GET" {

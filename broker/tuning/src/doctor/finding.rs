@@ -95,7 +95,7 @@ impl Remedy {
 }
 
 /// Makes text one word of a shell command.
-pub(super) fn quote(text: &str) -> String {
+pub fn quote(text: &str) -> String {
     let is_plain =
         !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-,=@:".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }

@@ -153,9 +153,6 @@ pub(super) fn print(output: &mut Output<'_>, settings: &[StaticSetting]) -> Resu
         let s = if it.brokers.len() == 1 { "" } else { "s" };
         output.line(&format!("  node{s} {}: {}={}", ids(&it.brokers), it.name, it.value))?;
     }
-    if settings.iter().any(|it| it.name == DEFAULT_FACTOR) {
-        output.line("Until then, create topics with an explicit replication factor.")?;
-    }
     Ok(())
 }
 

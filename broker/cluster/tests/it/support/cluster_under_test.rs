@@ -69,7 +69,7 @@ pub(crate) fn settings() -> Settings {
     Settings {
         node_id: 1,
         num_partitions: 1,
-        default_replication_factor: 1,
+        default_replication_factor: Some(1),
         delete_topic_enable: true,
         statics: Overrides::default(),
     }

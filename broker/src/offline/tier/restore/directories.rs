@@ -23,7 +23,8 @@ use storage::format::{META_PROPERTIES, METADATA_LOG};
 use super::logs;
 use super::plan::{Plan, Target};
 use crate::offline::core::run_on_core;
-use crate::offline::format::{self, all_dirs, random_id};
+use crate::offline::format::{self, random_id};
+use crate::process::data_dirs::all_dirs;
 use crate::process::data_dirs::{OWNER_ONLY, RESTORE_MARKER};
 use crate::process::dir_lock::DirLock;
 
