@@ -3,7 +3,7 @@
 //! The archives are in `fixtures/`. Each format has one after a clean shutdown, one killed with records in
 //! its commit logs, and format 1 one after a power loss. Those named `shared` are of four cores that share
 //! commit logs, and also have a topic with write caching. Those named `busy` have what only a load leaves, as
-//! [`busy`] describes. To add those of another version, as `new-*`:
+//! [`busy`] describes, and [`markers`] has what damage leaves. To add those of another version, as `new-*`:
 //!
 //! ```sh
 //! MAKE_STORED_DATA=path/to/millstream cargo test -p broker --test it on_demand_fixtures -- --ignored
@@ -12,6 +12,7 @@
 mod busy;
 mod contents;
 mod kafka_3;
+mod markers;
 mod recover;
 
 use std::net::SocketAddr;
@@ -133,6 +134,16 @@ fn data_with_commit_logs_of_version_4_is_served() {
 
 #[test]
 #[ignore = "slow"]
+fn data_of_the_last_release_is_served() {
+    for name in ["0.4.0-stopped", "0.4.0-killed"] {
+        check(name);
+    }
+    check_shared("0.4.0-shared-stopped", 4);
+    check_shared("0.4.0-shared-killed", 4);
+}
+
+#[test]
+#[ignore = "slow"]
 fn cached_records_survive_a_clean_shutdown() {
     check_shared("commit-log-3-shared-stopped", 4);
     check_shared("commit-log-4-shared-stopped", 4);
@@ -220,15 +231,23 @@ fn on_demand_fixtures_are_generated() {
 }
 
 fn generate(name: &str, settings: impl Fn(&TestDir) -> String, write: impl Fn(SocketAddr, &Path)) {
-    let binary = env::var_os("MAKE_STORED_DATA").expect("MAKE_STORED_DATA names a binary");
     let directory = TestDir::new(&format!("make-{name}"));
-    let broker = Server::prepare_config(Path::new(&binary), &directory, &settings(&directory)).started();
+    let broker = old_broker(&directory, &settings(&directory));
     write(broker.address(), &directory.data());
     if name.ends_with("stopped") {
         broker.shut_down()
     } else {
         drop(broker)
     }
+    pack(name, &directory);
+}
+
+fn old_broker(directory: &TestDir, settings: &str) -> Server {
+    let binary = env::var_os("MAKE_STORED_DATA").expect("MAKE_STORED_DATA names a binary");
+    Server::prepare_config(Path::new(&binary), directory, settings).started()
+}
+
+fn pack(name: &str, directory: &TestDir) {
     let mut tar = Command::new("tar");
     tar.args(["-c", "--sort=name", "--owner=0", "--group=0", "-C"]).arg(directory.path()).arg("data");
     let archive = tar.output().expect("tar is there").stdout;
