@@ -9,6 +9,7 @@ use client::Client;
 use client::error::ClientError;
 use client::settings::{ClientProperties, ClientSettings};
 
+use crate::failure::Failure;
 use crate::output::remark;
 use crate::profile_store::ProfileStore;
 use crate::time::duration_within;
@@ -67,6 +68,17 @@ impl Brokers {
             remark(&format!("using the current profile, {name}"));
         }
         connected
+    }
+
+    /// Fails if `-X` has a setting that would change the result, were it not ignored. `harmless` lists the values
+    /// that ask for what the command does anyway. A file is exempt, because it is usually an application's.
+    pub(crate) fn refuse_flagged(&self, name: &str, harmless: &[&str], hint: &str) -> Result<(), Failure> {
+        match self.clone().take_flagged(name) {
+            Some(value) if !harmless.iter().any(|it| it.eq_ignore_ascii_case(&value)) => {
+                Err(Failure::usage(format!("{name}={value} would have no effect")).hint(hint))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Removes a setting that the command applies itself from the `-X` flags, and returns its last value.

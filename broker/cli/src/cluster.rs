@@ -1,11 +1,11 @@
 //! `millstream cluster`: status, partition reassignment, leader elections, membership and feature levels.
 
 use std::fmt;
-use std::io::{self, Write};
 
 use client::admin::cluster::TopicPartition;
 
 use crate::failure::Failure;
+use crate::output::remark;
 
 mod api_versions;
 mod assignment_file;
@@ -108,7 +108,6 @@ fn with_details(mut failure: Failure, details: &[String]) -> Failure {
     failure
 }
 
-/// Prints to standard error. Unlike `eprintln!`, it does not panic half-way if the terminal has gone.
 fn note(text: fmt::Arguments<'_>) {
-    let _ = writeln!(io::stderr(), "millstream: {text}");
+    remark(&text.to_string());
 }

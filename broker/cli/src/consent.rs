@@ -13,7 +13,7 @@ use crate::printable::printable;
 pub struct Consent {
     /// Do not prompt for confirmation
     #[arg(short, long, aliases = ["execute", "no-confirm"])]
-    yes: bool,
+    pub(crate) yes: bool,
     /// Only show what would be done
     #[arg(long)]
     pub dry_run: bool,

@@ -15,7 +15,7 @@ use self::bounds::{Bound, Bounds, Start};
 use self::consumer::{Consumer, Settings};
 use self::decoder::{Decoder, DecoderSettings};
 use self::printer::OutputFormat;
-use self::reader::{Reader, print_notice};
+use self::reader::Reader;
 use self::subscription::Subscription;
 use self::template::Template;
 use self::worker::{Queue, Worker};
@@ -71,10 +71,10 @@ pub struct Arguments {
     regex: bool,
     #[command(flatten)]
     brokers: Brokers,
-    /// Join this consumer group, continue at its committed offsets and commit what is printed
+    /// Join this consumer group, continue at its committed offsets and commit what is printed and has left the pipe
     #[arg(short, long, short_alias = 'G', value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
-    /// Work on a queue: join this share group, and accept each record once it is written out. The group's
+    /// Work on a queue: join this share group, and accept each record once it is printed and has left the pipe. The group's
     /// settings choose the start position and the isolation level
     #[arg(long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["group", "partitions", "isolation", "session_timeout"])]
@@ -87,6 +87,9 @@ pub struct Arguments {
     /// position; may be given twice
     #[arg(short, long = "offset", value_name = "OFFSET", allow_hyphen_values = true, value_parser = offset_option::parse)]
     offsets: Vec<Bound>,
+    /// If a partition lacks the OFFSET, start at its beginning or end instead of failing
+    #[arg(long, requires = "offsets")]
+    nearest_offset: bool,
     /// Start at the oldest record, which is the default
     #[arg(long)]
     from_beginning: bool,
@@ -178,6 +181,9 @@ struct DecodeOptions {
     /// commits the others
     #[arg(long, value_name = "EXPRESSION", value_parser = Expression::parse_local, conflicts_with = "share")]
     filter: Option<Expression>,
+    /// Succeed, and commit, even if no record has one of the filter's fields
+    #[arg(long, requires = "filter")]
+    allow_absent_fields: bool,
     /// Report and skip a record that cannot be decoded, instead of stopping
     #[arg(long, alias = "skip-message-on-error", requires = "decoding")]
     skip_undecodable: bool,
@@ -204,9 +210,8 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let group = group_name(arguments, &mut brokers);
     let given = given_bounds(arguments);
     let bounds = Bounds::of(&given, arguments.exit_at_end).map_err(Failure::usage)?;
-    if bounds.is_reversed() {
-        print_notice("warning: the start time is later than the stop time");
-    }
+    let bounds = bounds.with_nearest(arguments.nearest_offset);
+    check_flagged_settings(arguments, group.is_some())?;
     let names = [&arguments.topics[..], &arguments.flagged_topics].concat();
     let subscription = match arguments.regex {
         true => Subscription::new(&[], &[&names[..], &arguments.include].concat(), &arguments.partitions),
@@ -250,6 +255,21 @@ fn group_name(arguments: &Arguments, brokers: &mut Brokers) -> Option<String> {
     brokers.take_flagged("group.id").filter(|name| !name.is_empty())
 }
 
+fn check_flagged_settings(arguments: &Arguments, is_in_group: bool) -> Result<(), Failure> {
+    let brokers = &arguments.brokers;
+    if matches!(arguments.isolation, IsolationLevel::ReadCommitted) {
+        brokers.refuse_flagged("isolation.level", &["read_committed"], "use --isolation instead")?;
+    }
+    if given_bounds(arguments).iter().all(|bound| matches!(bound, Bound::Until(_))) {
+        let earliest = ["earliest", "smallest", "beginning"];
+        brokers.refuse_flagged("auto.offset.reset", &earliest, "use --offset instead")?;
+    }
+    if is_in_group {
+        brokers.refuse_flagged("enable.auto.commit", &["true"], "to commit nothing, omit --group")?;
+    }
+    Ok(())
+}
+
 fn check_share_options(group: Option<&str>, bounds: &[Bound]) -> Result<(), Failure> {
     if group.is_some() {
         return Err(Failure::usage("--share names the group, so it cannot be used with group.id"));
@@ -286,6 +306,7 @@ fn decoder(options: &DecodeOptions, prints_key: bool, commits: bool) -> Decoder 
         notation: if options.readable { readable } else { Notation::Standard },
         filter: options.filter.clone(),
         skips_undecodable: options.skip_undecodable,
+        allows_absent_fields: options.allow_absent_fields,
         commits,
     })
 }

@@ -5,7 +5,7 @@
 
 use json::Literal;
 use serde::ser::{SerializeMap, SerializeSeq};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 mod base64;
@@ -44,7 +44,7 @@ impl Serialize for Headers<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut sequence = serializer.serialize_seq(Some(self.0.len() * 2))?;
         for (name, value) in &self.0 {
-            sequence.serialize_element(&String::from_utf8_lossy(name))?;
+            sequence.serialize_element(&Text(Some(name)))?;
             sequence.serialize_element(&Text(*value))?;
         }
         sequence.end()
@@ -79,6 +79,8 @@ pub(crate) struct ProducerRecord {
     pub(crate) timestamp: Option<i64>,
     pub(crate) key: Option<Vec<u8>>,
     pub(crate) payload: Option<Vec<u8>>,
+    /// Whether the payload is null only because the JSON has no such field.
+    pub(crate) omits_payload: bool,
     pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
@@ -93,8 +95,8 @@ struct JsonRecord {
     ts: Option<i64>,
     #[serde(default)]
     key: Literal,
-    #[serde(default, alias = "value")]
-    payload: Literal,
+    #[serde(default, alias = "value", deserialize_with = "present")]
+    payload: Option<Literal>,
     #[serde(default)]
     headers: headers::JsonHeaders,
     #[serde(default, rename = "topic")]
@@ -118,18 +120,24 @@ impl ProducerRecord {
         let parsed: JsonRecord =
             json::from_slice(line).map_err(|error| describe_parse_error(line, &error))?;
         let headers = parsed.headers.0.iter().map(|(name, value)| {
-            let name = name.as_str().ok_or("headers: a name is not a string")?;
-            Ok((name.as_bytes().to_vec(), bytes(value, "headers")?))
+            let name = bytes(name, "headers").ok().flatten().ok_or("headers: a name is not a string")?;
+            Ok((name, bytes(value, "headers")?))
         });
         Ok(Self {
             partition: parsed.partition,
             is_copy: !parsed.offset.0.is_null(),
             timestamp: parsed.ts.filter(|timestamp| *timestamp >= 0),
             key: bytes(&parsed.key.0, "key")?,
-            payload: bytes(&parsed.payload.0, "payload")?,
+            omits_payload: parsed.payload.is_none(),
+            payload: bytes(&parsed.payload.unwrap_or_default().0, "payload")?,
             headers: headers.collect::<Result<_, String>>()?,
         })
     }
+}
+
+/// Tells null from an absent field.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Literal>, D::Error> {
+    Literal::deserialize(deserializer).map(Some)
 }
 
 /// Describes a parse error with its column. The caller adds the line number.
@@ -194,7 +202,7 @@ mod tests {
     #[test]
     fn arbitrary_bytes_round_trip() {
         let binary: &[u8] = &[0xff, 0, b'x', 0xc3, 0x28];
-        let pairs: [(&[u8], Option<&[u8]>); 3] = [(b"a", Some(b"1")), (b"a", None), (b"b", Some(binary))];
+        let pairs: [(&[u8], Option<&[u8]>); 3] = [(b"a", Some(b"1")), (b"a", None), (binary, Some(binary))];
         let line = serde_json::to_vec(&Envelope {
             delivery_count: Some(2),
             headers: Headers(pairs.to_vec()),
@@ -210,6 +218,7 @@ mod tests {
                 timestamp: Some(1_700_000_000_000),
                 key: Some("schlüssel".as_bytes().to_vec()),
                 payload: Some(binary.to_vec()),
+                omits_payload: false,
                 headers: headers.to_vec(),
             }
         );
@@ -219,7 +228,8 @@ mod tests {
     fn absent_fields_stay_unset() {
         let is =
             |line: &str, record| assert_eq!(ProducerRecord::from_json(line.as_bytes()), Ok(record), "{line}");
-        is("{}", ProducerRecord::default());
+        is("{}", ProducerRecord { omits_payload: true, ..ProducerRecord::default() });
+        is(r#"{"payload":null}"#, ProducerRecord::default());
         is(r#"{"payload":""}"#, ProducerRecord { payload: Some(Vec::new()), ..ProducerRecord::default() });
         is(
             r#"{"value":"v","ts":-1}"#,
@@ -235,7 +245,7 @@ mod tests {
         assert_eq!(headers(r#"{"b":"1","a":null,"b":"2"}"#).unwrap(), expected);
         let rpk = r#"[{"key":"b","value":"1"},{"key":"a"},{"key":"b","value":"2"}]"#;
         assert_eq!(headers(rpk).unwrap(), expected);
-        assert_eq!(headers("null"), Ok(ProducerRecord::default()));
+        assert_eq!(headers("null").unwrap().headers, []);
         assert!(headers(r#"[{"key":"a","valeu":"1"}]"#).is_err());
     }
 

@@ -6,7 +6,7 @@ pub use client::time::format_time;
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::printable::{printable, printable_lines};
+use crate::printable::{printable, printable_bytes, printable_lines};
 
 /// The version of the `--json` formats. An incompatible change increments it.
 pub const JSON_VERSION: u32 = 1;
@@ -57,7 +57,7 @@ impl<'w> Output<'w> {
     /// Writes a value as one line of JSON.
     pub fn json(&mut self, value: &impl Serialize) -> Result<(), Failure> {
         let text = serde_json::to_vec(value).expect("output values have string keys and finite numbers");
-        self.bytes(&text)?;
+        self.bytes(&if self.is_terminal { printable_bytes(&text).into_bytes() } else { text })?;
         self.bytes(b"\n")
     }
 

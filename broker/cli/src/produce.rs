@@ -66,8 +66,8 @@ pub struct Arguments {
     /// \x1f are supported, and blank lines are skipped
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = bytes, conflicts_with = "json")]
     key_delimiter: Option<Bytes>,
-    /// parse.key=true, key.separator=TEXT and ignore.error=true, as for kafka-console-producer.sh. With
-    /// parse.key, a line without the separator is invalid unless it is blank or ignore.error is set
+    /// parse.key=true, key.separator=TEXT and ignore.error=true, as for kafka-console-producer.sh; the last
+    /// is the same as --allow-keyless
     #[arg(long = "property", alias = "reader-property", value_name = "NAME=VALUE")]
     #[arg(conflicts_with_all = ["json", "key_delimiter"])]
     properties: Vec<String>,
@@ -100,9 +100,18 @@ pub struct Arguments {
     json: bool,
     #[command(flatten)]
     schemas: SchemaOptions,
-    /// Send empty payloads and keys as null
+    /// Send empty payloads and keys as null; with --json, a missing payload
     #[arg(short = 'Z', long, alias = "tombstone")]
     null: bool,
+    /// Send a line that lacks the key delimiter without a key
+    #[arg(long)]
+    allow_keyless: bool,
+    /// Send JSON records whose ts is older than the topic's retention, or seems to count seconds
+    #[arg(long, requires = "json")]
+    allow_old_timestamps: bool,
+    /// Read -H a:b=c as a header named a:b
+    #[arg(long, requires = "headers")]
+    allow_header_colons: bool,
     /// Disable idempotence; a retry may then write a record twice
     #[arg(long)]
     no_idempotence: bool,
@@ -123,11 +132,14 @@ struct Header(Vec<u8>, Option<Vec<u8>>);
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let topic = arguments.topic.as_ref().or(arguments.flagged_topic.as_ref()).expect("clap requires a topic");
     let mut format = line_format(arguments).map_err(Failure::usage)?;
+    arguments.brokers.refuse_flagged("transactional.id", &[], "`produce` has no transactions; remove it")?;
+    for name in ["partitioner", "partitioner.class"] {
+        arguments.brokers.refuse_flagged(name, &[], "use --partitioner or --partition instead")?;
+    }
     // Order: opening the sender may create the topic, which a missing file or schema must not do.
     let mut inputs = Input::all(&arguments.files, arguments.whole_file)?;
     let mut client = arguments.brokers.connect()?;
-    format.encoders =
-        arguments.schemas.encoders(&mut client, topic, inputs.iter().any(Input::is_terminal))?;
+    format.encoders = arguments.schemas.encoders(&mut client, topic)?;
     let settings = ProducerSettings {
         codec: arguments.compression,
         acks: arguments.acks,
@@ -179,20 +191,24 @@ fn line_format(arguments: &Arguments) -> Result<LineFormat, String> {
     let mut properties = Properties::parse(&arguments.properties)?;
     let separator = properties.bytes("key.separator", "\t")?;
     let separator = properties.flag("parse.key", false)?.then_some(separator);
-    let needs_delimiter = !properties.flag("ignore.error", false)? && separator.is_some();
+    let allows_keyless = properties.flag("ignore.error", false)? || arguments.allow_keyless;
     properties.finish()?;
     if separator.as_ref().is_some_and(Vec::is_empty) {
         return Err("key.separator must not be empty".to_owned());
     }
-    for Header(name, _) in arguments.headers.iter().filter(|Header(name, _)| name.contains(&b':')) {
-        let name = String::from_utf8_lossy(name);
-        let _ =
-            writeln!(io::stderr(), "millstream: -H splits at the first `=`, so a header is named `{name}`");
+    let with_colon = arguments.headers.iter().find(|Header(name, _)| name.contains(&b':'));
+    if let Some(Header(name, _)) = with_colon.filter(|_| !arguments.allow_header_colons) {
+        return Err(format!(
+            "-H splits at the first `=`, so a header would be named `{}`; add --allow-header-colons if that \
+             is meant, or write `=` after the name",
+            String::from_utf8_lossy(name)
+        ));
     }
     Ok(LineFormat {
         is_json: arguments.json,
         key_delimiter: arguments.key_delimiter.as_ref().map(|Bytes(bytes)| bytes.clone()).or(separator),
-        needs_delimiter,
+        allows_keyless,
+        allows_old_timestamps: arguments.allow_old_timestamps,
         key: arguments.key.as_ref().map(|key| key.clone().into_bytes()),
         headers: arguments.headers.iter().map(|Header(name, value)| (name.clone(), value.clone())).collect(),
         partition: arguments.partition,

@@ -22,17 +22,10 @@ pub enum Notation {
 pub struct Ambiguity {
     pub(crate) text: String,
     pub(crate) standard_value: String,
-    pub(crate) is_amount: bool,
     pub(crate) is_numeral: bool,
 }
 
 impl Ambiguity {
-    /// Whether any such string of the input has a point or a comma between digits, which is rare in the
-    /// standard notation. Other numerals are ordinary there: with a scale of 2, `"1"` is 0.49.
-    pub fn is_amount(&self) -> bool {
-        self.is_amount
-    }
-
     /// Says how to get each meaning, given how the user names each notation.
     pub fn advice(&self, readable: &str, standard: &str) -> String {
         let first = if self.is_numeral { readable } else { "write a plain number without quotes" };

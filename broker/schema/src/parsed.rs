@@ -185,7 +185,7 @@ impl Schema {
     }
 
     /// Without a notation, it uses the standard one if the input fits that, and else the readable one. The
-    /// caller must then decide whether to keep a payload that has an [`Ambiguity`].
+    /// caller must refuse a payload that has an [`Ambiguity`], and say how its user names a notation.
     pub fn encode_as(
         &self,
         notation: Option<Notation>,

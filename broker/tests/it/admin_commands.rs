@@ -185,7 +185,9 @@ fn group_offsets_are_reset_exported_and_deleted() {
     assert_eq!(it.committed("billing"), [(0, 2), (1, 2)]);
     fails(&it.run("group reset-offsets biling --to beginning --execute"), 1, "there is no group biling");
     fails(&it.run("group reset-offsets biling -t orders --shift 1 --execute"), 1, "nothing is committed");
-    fails(&it.run("group reset-offsets billing -t orders:1 --to 9 --execute"), 0, "outside the log");
+    let beyond = "group reset-offsets billing -t orders:1 --to 9 --execute";
+    fails(&it.run(beyond), 1, "add --nearest-offset");
+    fails(&it.run(&format!("{beyond} --nearest-offset")), 0, "outside the log");
     assert_eq!(it.committed("billing"), [(0, 2), (1, 4)]);
 
     let group = &it.json("group describe billing")["groups"][0];
@@ -379,7 +381,7 @@ fn commands_report_only_what_they_did() {
     let settings = [authorizer, "super.users=User:ANONYMOUS", "transaction.state.log.num.partitions=1"];
     let mut it = Operator::start("admin-reports", &settings);
     it.ok("acl add --allow-principal User:a --operation read --operation write --topic orders");
-    let partly = it.run("acl remove --operation read --topic orders --topic ordres");
+    let partly = it.run("acl remove --operation read --topic orders --topic ordres --yes");
     fails(&partly, 1, "there is no such ACL: any principal, READ, TOPIC:ordres");
     assert_eq!(partly.out, "removed ALLOW User:a READ on TOPIC:LITERAL:orders\n");
     assert_eq!(column(&it.json("acl ls")["acls"], "operation"), json!(["WRITE"]));

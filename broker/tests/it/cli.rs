@@ -94,6 +94,7 @@ fn a_single_broker_cluster_is_healthy_and_has_nothing_to_move() {
         (&["cluster", "move", "orders", "--to", "1,1", "--replicas", "2"], 1, "needs 2 brokers"),
         (&["cluster", "balance", "--without", "1"], 1, "needs 1 broker"),
         (&["cluster", "balance", "--without", "2"], 1, "there is no broker 2"),
+        (&["cluster", "move", "orders", "--to", "1", "--json", "--yes"], 2, "cannot be used with"),
         (&["cluster", "move", "orders"], 2, "--to"),
         (&["cluster", "move", "orders:x", "--to", "1"], 2, "such as orders:0,3"),
     ] {
@@ -174,7 +175,7 @@ fn dynamic_configs_are_shown_and_changed() {
 fn records_round_trip() {
     let broker = Server::start("records", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders"], "");
-    let produce = ["produce", "orders", "-K", ":", "-Z", "-H", "from=test", "-H", "mark"];
+    let produce = ["produce", "orders", "-K", ":", "--allow-keyless", "-Z", "-H", "from=test", "-H", "mark"];
     broker.stdout_of(&produce, "alice:1\nbob:2:3\nno key\n\n");
     // A blank line is a record only where no keys are parsed.
     broker.stdout_of(&["produce", "orders", "-Z", "-H", "from=test", "-H", "mark"], "\n");
@@ -206,12 +207,12 @@ fn records_round_trip() {
     let again = broker.stdout_of(&["consume", "copy", "-e", "-J"], "");
     assert_eq!(again.replace("\"topic\":\"copy\"", "\"topic\":\"orders\""), copied);
     let wild = r#"{"key":{"base64":"/wA="},"payload":"p","ts":1234}"#;
-    broker.stdout_of(&["produce", "wild", "--json"], wild);
+    broker.stdout_of(&["produce", "wild", "--json", "--allow-old-timestamps"], wild);
     let back: Value = serde_json::from_str(&broker.stdout_of(&["consume", "wild", "-e", "-J"], "")).unwrap();
     assert_eq!((&back["key"]["base64"], &back["ts"]), (&"/wA=".into(), &1234.into()));
 
     fails(
-        &broker.run(&["produce", "orders", "--json"], b"{}\n{\"a\":1}\n"),
+        &broker.run(&["produce", "orders", "--json"], b"{\"payload\":null}\n{\"a\":1}\n"),
         1,
         "standard input, line 2: unknown field `a`",
     );

@@ -3,14 +3,19 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::Child;
 use std::thread;
+use std::time::Duration;
 
 use client::Client;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use rustix::process::{Pid, Signal, kill_process};
-use test_broker::commands::fails;
+use test_broker::commands::{binary, command, fails};
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::wire::Wire;
+
+use crate::admin_commands::Operator;
+use crate::destructive_commands::open_terminal;
 
 /// Records of 100 bytes, several times as many as a pipe holds.
 const RECORDS: usize = 4000;
@@ -25,25 +30,75 @@ fn consume_selects_records_and_shares_them_in_groups() {
     thread::scope(|scope| {
         scope.spawn(|| new_topics_and_partitions_are_read_whole(&broker, "alone", &[]));
         scope.spawn(|| new_topics_and_partitions_are_read_whole(&broker, "member", &["-g", "member"]));
-        only_written_records_are_committed(&broker, &mut broker.client());
+        only_records_that_left_the_pipe_are_committed(&broker, &mut broker.client());
         topics_partitions_and_times_are_selected(&broker);
         a_member_without_partitions_prints_a_notice(&broker);
         a_recreated_topic_is_read_from_its_start(&broker);
     });
 }
 
-fn only_written_records_are_committed(broker: &Server, client: &mut Client) {
+#[test]
+fn consume_fails_where_it_would_print_other_records_than_requested() {
+    let it = Operator::start("consume-doubts", &[]);
+    it.broker.stdout_of(&["produce", "t"], "{\"a\":0}\n{\"a\":1}\n");
+    it.ok("topic delete-records t --before-offset 1 --yes");
+    for (line, code, flag) in [
+        ("-o 0 -e", 1, "--nearest-offset"),
+        ("-o 0 -e -g g", 1, "--nearest-offset"),
+        ("-o 9 --idle-timeout 1", 1, "--nearest-offset"),
+        ("-e -g g --filter value.b==1", 1, "--allow-absent-fields"),
+        ("-e -X isolation.level=read_uncommitted", 2, "--isolation"),
+        ("-e -X auto.offset.reset=latest", 2, "--offset"),
+        ("-e -g g -X enable.auto.commit=false", 2, "--group"),
+    ] {
+        let outcome = it.run(&format!("consume t {line}"));
+        fails(&outcome, code, flag);
+        assert_eq!(outcome.out, "", "{line}");
+    }
+    assert_eq!(it.ok("consume t -e -o 0 --nearest-offset"), "{\"a\":1}\n");
+    assert_eq!(it.ok("consume t -e -g g --filter value.a==1"), "{\"a\":1}\n", "nothing was committed");
+    assert_eq!(it.ok("consume t -e -g g -o 0"), "", "the offset does not apply");
+    it.ok("consume t -e -g other --filter value.b==1 --allow-absent-fields");
+    assert_eq!(it.ok("consume t -e -g other"), "");
+}
+
+#[test]
+fn records_and_names_reach_a_terminal_as_text() {
+    let it = Operator::start("consume-terminal", &[]);
+    let hostile = "\u{1b}[2J\u{9b}2J\u{202e}";
+    it.broker.stdout_of(&["produce", "t", "-k", hostile, "-H", &format!("{hostile}={hostile}")], hostile);
+    assert_eq!(it.ok(&format!("consume t -e -g {hostile}")), format!("{hostile}\n"));
+    let (text, json) = (r"\u{1b}[2J\u009b2J\u202e", r"\u001b[2J\u009b2J\u202e");
+    for (line, expected) in [
+        (r"consume t -e -f \x1b[1m%k|%s|%h", format!("\u{1b}[1m{text}|{text}|{text}={text}")),
+        ("consume t -e -J", format!(r#"["{json}","{json}"],"key":"{json}","payload":"{json}"}}"#)),
+        (&format!("consume t -e -o end -g {hostile}"), r"group \u{1b}[2J".to_owned()),
+        ("group list --json", json.to_owned()),
+    ] {
+        let ((mut terminal, device), mut shown) = (open_terminal(), String::new());
+        let mut process = command(binary())
+            .args(line.split(' ').chain(["-b", &it.broker.bootstrap()]))
+            .stdout(device.try_clone().unwrap())
+            .stderr(device)
+            .spawn()
+            .unwrap();
+        // This ends with an error when the command exits.
+        let _ = terminal.read_to_string(&mut shown);
+        assert!(process.wait().unwrap().success() && shown.contains(&expected), "{line}: {shown:?}");
+    }
+}
+
+fn only_records_that_left_the_pipe_are_committed(broker: &Server, client: &mut Client) {
     let consume = ["consume", "shared", "-g", "steps"];
     let mut printed = broker.stdout_of(&[&consume[..], &["--max-messages", "7"]].concat(), "");
     assert_eq!((printed.lines().count(), committed(client, "steps")), (7, 7));
 
     let mut process = broker.spawn_command(&consume);
-    let mut output = BufReader::new(process.stdout.take().unwrap());
-    output.read_line(&mut printed).unwrap();
+    let (mut output, mut read) = (process.stdout.take().unwrap(), vec![0; 1050]);
+    output.read_exact(&mut read).unwrap();
     assert_eq!(stop(process, Signal::TERM), Some(0));
-    output.read_to_string(&mut printed).unwrap();
-    assert!(printed.lines().count() < RECORDS);
-    assert_eq!(committed(client, "steps"), printed.lines().count());
+    printed += str::from_utf8(&read[..1000]).unwrap();
+    assert_eq!(committed(client, "steps"), 17);
 
     printed += &broker.stdout_of(&["consume", "shared", "--consumer-property", "group.id=steps", "-e"], "");
     let mut numbers: Vec<usize> = printed.lines().map(number).collect();
@@ -53,9 +108,15 @@ fn only_written_records_are_committed(broker: &Server, client: &mut Client) {
     let mut process = broker.spawn_command(&["consume", "shared", "-g", "closed"]);
     process.stdout.take().unwrap().read_exact(&mut [0; 100]).unwrap();
     assert_eq!(process.wait().unwrap().code(), Some(0));
-    let (written, pipe_records) = (committed(client, "closed"), (64 << 10) / 100);
-    assert!((1..=pipe_records + 1).contains(&written), "{written}");
+    assert_eq!(committed(client, "closed"), 1);
     assert!(client.group("closed").unwrap().unwrap().members.is_empty());
+
+    let mut process = broker.spawn_command(&["consume", "shared", "-g", "late", "-n", "5"]);
+    let mut output = process.stdout.take().unwrap();
+    output.read_exact(&mut [0; 200]).unwrap();
+    wait_until(Duration::from_secs(60), "a commit while it waits", || committed(client, "late") == 2);
+    output.read_exact(&mut [0; 300]).unwrap();
+    assert_eq!((process.wait().unwrap().code(), committed(client, "late")), (Some(0), 5));
 }
 
 fn new_topics_and_partitions_are_read_whole(broker: &Server, prefix: &str, options: &[&str]) {
@@ -82,6 +143,7 @@ fn topics_partitions_and_times_are_selected(broker: &Server) {
     // Noon UTC on the first two days of 2026.
     let days = [("first", 1_767_268_800_000_i64), ("second", 1_767_355_200_000)];
     let days = days.map(|(payload, ts)| format!(r#"{{"payload":"{payload}","ts":{ts}}}"#)).join("\n");
+    broker.stdout_of(&["topic", "create", "days", "--config", "retention.ms=-1"], "");
     broker.stdout_of(&["produce", "days", "--json"], &format!("{days}\n{{\"payload\":\"now\"}}"));
     assert_eq!(consume(&["days", "--since", "2026-01-02T12:00:00Z"]), "second\nnow\n");
     assert_eq!(consume(&["days", "--since", "10m"]), "now\n");
@@ -96,7 +158,8 @@ fn topics_partitions_and_times_are_selected(broker: &Server) {
     assert_eq!(consume(&["--regex", "d.ys", "-n", "1", "--property", "print.key=true"]), "null\tfirst\n");
     fails(&broker.run(&["consume", "-e", "--include", "day"], b""), 1, "no topic matches `day`");
     fails(&broker.run(&["consume", "days", "-e", "--since", "10"], b""), 2, "10 has no unit");
-    assert_eq!(consume(&["days", "-o", "s@1767355200001", "-o", "e@1767355200000"]), "");
+    let reversed = ["consume", "days", "-o", "s@1767355200001", "-o", "e@1767355200000"];
+    fails(&broker.run(&reversed, b""), 2, "later than the stop time");
 }
 
 fn a_member_without_partitions_prints_a_notice(broker: &Server) {

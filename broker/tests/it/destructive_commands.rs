@@ -12,12 +12,17 @@ use test_broker::transactional_producer::TransactionalProducer;
 
 use crate::admin_commands::Operator;
 
-/// Runs a command on a terminal on which `reply` is typed. Returns its exit code and standard error.
-fn on_terminal(it: &Operator, line: &str, reply: &str) -> (i32, String) {
+/// Returns the user's side of a new terminal, and the device for a command.
+pub(crate) fn open_terminal() -> (File, File) {
     let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
     grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
     let (path, flags) = (ptsname(&master, Vec::new()).unwrap(), OFlags::NOCTTY | OFlags::CLOEXEC);
-    let device = File::from(rustix::fs::open(path, OFlags::RDWR | flags, Mode::empty()).unwrap());
+    (master.into(), rustix::fs::open(path, OFlags::RDWR | flags, Mode::empty()).unwrap().into())
+}
+
+/// Runs a command on a terminal on which `reply` is typed. Returns its exit code and standard error.
+fn on_terminal(it: &Operator, line: &str, reply: &str) -> (i32, String) {
+    let ((mut terminal, device), mut shown) = (open_terminal(), Vec::new());
     let mut process = command(binary())
         .args(line.split(' ').chain(["-b", &it.broker.bootstrap()]))
         .stdin(device.try_clone().unwrap())
@@ -25,7 +30,6 @@ fn on_terminal(it: &Operator, line: &str, reply: &str) -> (i32, String) {
         .stderr(device)
         .spawn()
         .unwrap();
-    let (mut terminal, mut shown) = (File::from(master), Vec::new());
     writeln!(terminal, "{reply}").unwrap();
     // This ends with an error when the command exits.
     let _ = terminal.read_to_end(&mut shown);
@@ -93,7 +97,7 @@ fn commands_that_scripts_run_without_yes_do_not_prompt_on_a_terminal() {
     for (line, listing, removed) in [
         ("group reset-offsets billing --to beginning --execute", "group describe billing", "orders [0]\t1\t"),
         ("group delete billing", "group list", "billing"),
-        ("acl remove --subject lines", "acl list", "lines"),
+        ("acl remove --allow-principal User:b --consumer --subject lines", "acl list", "User:b"),
         ("user remove alice", "user list", "alice"),
         ("schema delete lines", "schema list", "lines"),
         ("transaction abort writer", "transaction list", "Ongoing"),
@@ -117,4 +121,20 @@ fn commands_that_need_yes_prompt_unless_given_execute() {
             on_terminal(&it, &format!("topic delete-records orders --before-offset {flags}"), reply);
         assert_eq!((exit, shown.contains("Type `delete`"), it.starts("orders")), (code, prompts, [start; 2]));
     }
+}
+
+#[test]
+fn acls_of_unnamed_principals_are_removed_only_with_consent() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let it = Operator::start("destructive-acls", &[authorizer, "super.users=User:ANONYMOUS"]);
+    it.ok("acl add --allow-principal User:a --deny-principal User:b --operation read --topic t --topic u");
+    let (all, remove) = (it.ok("acl list"), "acl remove --topic t --operation read");
+    fails(&it.run(remove), 2, "add --yes");
+    assert!(it.ok(&format!("{remove} --dry-run")).contains("would remove DENY User:b READ"));
+    let (code, shown) = on_terminal(&it, remove, "no");
+    assert!(code == 1 && shown.contains("DENY User:b") && shown.contains("2 ACLs (1 DENY)"), "{shown}");
+    assert_eq!(it.ok("acl list"), all);
+    assert_eq!(on_terminal(&it, remove, "remove").0, 0);
+    assert_eq!(it.ok("acl list"), it.ok("acl list --topic u"));
+    assert_eq!(it.ok("acl remove --topic u --force").lines().count(), 2);
 }

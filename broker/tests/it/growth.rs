@@ -147,6 +147,9 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
         assert!(!settings().contains("throttled"));
     }
     assert_eq!(first.ok("cluster grow --dry-run").lines().next(), Some("There is nothing to do."));
+    let lower = "cluster move orders --to 1 --replicas 1 --dry-run";
+    fails(&first.run(lower), 1, "fewer replicas (1) than its min.insync.replicas (2)");
+    first.ok(&format!("{lower} --allow-below-min-isr"));
     fails(&first.run("cluster decommission 3 --yes"), 1, "needs 3 brokers");
     first.ok("topic create later --partitions 1");
     wait_until(TIMEOUT, "the new topic has three replicas", || first.brokers("holds") == json!([13, 13, 13]));

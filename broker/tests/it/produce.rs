@@ -27,8 +27,6 @@ fn produce_spreads_records_and_accounts_for_every_line() {
     }
     assert!(!broker.stdout_of(&["topic", "list"], "").contains("unwanted"));
 
-    fails(&broker.run(&["produce", "old", "--json"], br#"{"ts":1798279200}"#), 0, "dated January 1970");
-
     let spelled = ["produce", "--topic", "spelled", "--file", "-", "-H", "a:b", "--batch-bytes", "16KiB"];
     let properties = ["--property", "parse.key=true", "--property", "key.separator=,"];
     broker.stdout_of(&[&spelled[..], &properties].concat(), "k,v\n");
@@ -46,21 +44,43 @@ fn blank_lines_are_skipped_when_keys_are_parsed() {
 }
 
 #[test]
-fn produce_reports_input_that_would_not_arrive_as_meant() {
+fn produce_refuses_input_that_would_not_arrive_as_meant() {
     let broker = Server::start("produce-surprises", &["--shards", "1"]);
-    let (keyed, text) = (["produce", "keyed", "--property", "parse.key=true"], b"a\t1\nb 2\nc\t3\n");
-    fails(&broker.run(&keyed, text), 1, "1 record was acknowledged; resume at line 2 ");
-    fails(
-        &broker.run(&[&keyed[..], &["--property", "ignore.error=true"]].concat(), text),
-        0,
-        "line 2: this line has no key",
-    );
-    assert_eq!(broker.stdout_of(&["consume", "keyed", "-e", "-f", "%k=%s,"], ""), "a=1,a=1,=b 2,c=3,");
+    create(&broker, "seconds", "1", &["--config", "retention.ms=-1"]);
+    let old = r#"{"payload":"v","ts":1500000000000}"#;
+    for (line, input, code, flag, stored) in [
+        ("kcat -K :", "b 2", 1, "--allow-keyless", "(-1)b 2"),
+        ("nulls -K : -Z", "b", 1, "--allow-keyless", "(-1)b"),
+        ("kafka --property parse.key=true", "b 2", 1, "--allow-keyless", "(-1)b 2"),
+        ("week --json", old, 1, "--allow-old-timestamps", "(-1)v"),
+        ("seconds --json", r#"{"payload":"v","ts":1798279200}"#, 1, "--allow-old-timestamps", "(-1)v"),
+        ("table --json", r#"{"key":"a"}"#, 1, "--null", "(1)NULL"),
+        ("headers -H url:a?b=c", "v", 2, "--allow-header-colons", "(-1)v"),
+    ] {
+        let produce = Vec::from_iter(["produce"].into_iter().chain(line.split(' ')));
+        fails(&broker.run(&produce, input.as_bytes()), code, flag);
+        let meant = broker.run(&[&produce[..], &[flag]].concat(), input.as_bytes());
+        assert_eq!((meant.code, meant.err.as_str()), (0, ""), "{line}");
+        assert_eq!(
+            broker.stdout_of(&["consume", produce[1], "-e", "-Z", "-f", "(%K)%s"], ""),
+            stored,
+            "{line}"
+        );
+    }
+    fails(&broker.run(&["produce", "kcat", "-X", "transactional.id=t"], b"v"), 2, "no transactions");
+    fails(&broker.run(&["produce", "kcat", "-X", "partitioner=consistent"], b"v"), 2, "--partitioner");
 
-    let old = br#"{"payload":"v","ts":1500000000000}"#;
-    fails(&broker.run(&["produce", "week", "--json"], old), 0, "older than the topic's retention");
-    create(&broker, "forever", "1", &["--config", "retention.ms=-1"]);
-    assert_eq!(broker.run(&["produce", "forever", "--json"], old).err, "");
+    for (line, input) in [
+        ("seconds --json", old),
+        ("table --json", r#"{"key":"a","payload":null}"#),
+        ("table --json", r#"{"key":"a","offset":7}"#),
+        ("kcat -K : -k other", "b 2"),
+        ("kafka --property parse.key=true --property ignore.error=true", "b 2"),
+    ] {
+        let sure =
+            broker.run(&Vec::from_iter(["produce"].into_iter().chain(line.split(' '))), input.as_bytes());
+        assert_eq!((sure.code, sure.err.as_str()), (0, ""), "{line}");
+    }
 }
 
 #[test]
@@ -139,7 +159,8 @@ fn a_rejected_record_stops_at_its_line(broker: &Server) {
     assert_eq!(numbers(broker, "small"), Vec::from_iter(0..500));
 
     create(broker, "compacted", "3", &["--config", "cleanup.policy=compact"]);
-    let stopped = broker.run(&["produce", "compacted", "-K", ":"], b"a:0\nb:1\nc:2\n3\nd:4\ne:5\n");
+    let stopped =
+        broker.run(&["produce", "compacted", "-K", ":", "--allow-keyless"], b"a:0\nb:1\nc:2\n3\nd:4\ne:5\n");
     fails(&stopped, 1, "3 records were acknowledged; resume at line 4 ");
     assert_eq!(numbers(broker, "compacted"), [0, 1, 2]);
 }

@@ -31,10 +31,12 @@ struct Fixture {
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Records of 100 bytes, several times as many as a pipe holds.
 const RECORDS: usize = 3000;
+/// The records that the reader of a blocked worker has taken.
+const READ: usize = 10;
 const LOCK_MS: u64 = 6000;
 
 #[test]
-fn a_worker_accepts_only_what_it_has_written() {
+fn a_worker_accepts_only_what_has_left_its_pipe() {
     let it = Fixture::start("queue-worker");
     thread::scope(|scope| {
         scope.spawn(|| a_blocked_worker_keeps_its_locks_and_releases_them_at_a_signal(&it));
@@ -47,37 +49,31 @@ fn a_worker_accepts_only_what_it_has_written() {
 
 fn a_blocked_worker_keeps_its_locks_and_releases_them_at_a_signal(it: &Fixture) {
     it.ok(&format!("config set group blocked share.record.lock.duration.ms={LOCK_MS}"));
-    let worker = it.blocked_worker("blocked");
+    let mut worker = it.blocked_worker("blocked");
     thread::sleep(Duration::from_millis(LOCK_MS + 1000));
     let held = it.partition("blocked")["deliveries"]["in_flight"].as_u64().unwrap() as usize;
     kill_process(Pid::from_child(&worker), Signal::TERM).unwrap();
-    let (code, printed) = output_after_exit(worker);
-    let written = printed.lines().count();
-    assert_eq!(code, Some(0));
+    assert_eq!(worker.wait().unwrap().code(), Some(0));
     assert!(held > 0, "the locks have expired");
-    assert_eq!(it.group("blocked")["lag"], RECORDS - written);
+    assert_eq!(it.group("blocked")["lag"], RECORDS - READ);
     assert_eq!(it.group("blocked")["members"], json!([]));
-    assert!(printed + &it.ok("consume blocked --share blocked -e") == lines(RECORDS));
+    assert!(lines(READ) + &it.ok("consume blocked --share blocked -e") == lines(RECORDS));
     assert_eq!(it.partition("blocked")["deliveries"]["redeliveries"], held);
 }
 
 fn a_killed_worker_and_a_closed_pipe_lose_nothing(it: &Fixture) {
     let mut worker = it.blocked_worker("killed");
     worker.kill().unwrap();
-    let mut printed = output_after_exit(worker).1;
+    worker.wait().unwrap();
     fails(&it.run("group reset-offsets killed --to end --execute"), 1, "has 1 member");
     it.ok("group remove-members killed --all");
     assert_eq!(it.group("killed")["state"], "Empty");
-    printed += &it.ok("consume killed --share killed -e");
-    let mut numbers = sorted(&printed);
-    numbers.dedup();
-    assert!(numbers.into_iter().eq(0..RECORDS));
+    assert!(sorted(&it.ok("consume killed --share killed -e")).into_iter().eq(READ..RECORDS));
 
     let mut worker = it.blocked_worker("closed");
     drop(worker.stdout.take());
     assert_eq!(worker.wait().unwrap().code(), Some(0));
-    let accepted = RECORDS - it.group("closed")["lag"].as_u64().unwrap() as usize;
-    assert!(accepted <= (64 << 10) / 100, "{accepted} records do not fit into a pipe");
+    assert_eq!(it.group("closed")["lag"], RECORDS - READ);
 }
 
 fn a_failed_write_accepts_nothing(it: &Fixture) {
@@ -325,7 +321,9 @@ impl Fixture {
     /// Starts a worker that holds more records than its pipe takes.
     fn blocked_worker(&self, queue: &str) -> Child {
         self.fill(queue, 1, &lines(RECORDS));
-        let worker = self.broker.spawn_command(&["consume", queue, "--share", queue, "--prefetch", "1000"]);
+        let mut worker =
+            self.broker.spawn_command(&["consume", queue, "--share", queue, "--prefetch", "1000"]);
+        worker.stdout.as_mut().unwrap().read_exact(&mut [0; READ * 100 + 50]).unwrap();
         wait_until(TIMEOUT, "the first records are accepted", || self.group(queue)["lag"] != RECORDS);
         worker
     }
@@ -349,11 +347,4 @@ fn sorted(printed: &str) -> Vec<usize> {
     let mut numbers: Vec<usize> = printed.lines().map(|line| line.parse().unwrap()).collect();
     numbers.sort_unstable();
     numbers
-}
-
-/// Reading any earlier would unblock the worker.
-fn output_after_exit(mut worker: Child) -> (Option<i32>, String) {
-    let (code, mut printed) = (worker.wait().unwrap().code(), String::new());
-    worker.stdout.take().unwrap().read_to_string(&mut printed).unwrap();
-    (code, printed)
 }

@@ -37,6 +37,11 @@ fn a_file_is_validated_executed_verified_and_rolled_back() {
         (vec![entry(to), other("t", 1)], 1, "topic t has no partition 1"),
         (vec![entry(to), other("u", 0)], 1, "there is no topic u"),
         (vec![json!({"topic": "t", "partition": 0, "replicas": [1, 9]})], 1, "there is no broker 9"),
+        (
+            vec![json!({"topic": "t", "partition": 0, "replicas": [1], "log_dir": [to]})],
+            2,
+            "--ignore-unknown-keys",
+        ),
         (vec![entry("/nowhere")], 1, "broker 1 has no online log directory"),
     ] {
         fails(&reassign(&["--yes", "--throttle", "1MB/s"], &entries), code, why);

@@ -39,7 +39,8 @@ fn subjects_are_registered_checked_and_deleted() {
     fails(&run(broker, "schema get other", ""), 1, "millstream schema list");
     fails(&run(broker, "schema register other -", r#"{"type":"string"}"#), 2, "--type");
     fails(&run(broker, "schema check other -", ORDER), 1, "`Line` is not defined");
-    fails(&run(broker, "schema check other -", LINE), 0, "no versions");
+    fails(&run(broker, "schema check other -", LINE), 1, "no versions");
+    out(broker, "schema check other - --allow-new-subject", LINE);
 
     let renamed = LINE.replace("sku", "code");
     for line in ["schema check a/é -", "schema check a/é - --against 1", "schema register a/é -"] {
@@ -83,7 +84,7 @@ fn records_are_encoded_and_decoded_in_every_format() {
         out(broker, &format!("schema register {topic}-key -"), line);
         out(broker, &format!("schema register {topic}-value - -r {name}={topic}-key"), order);
         let produce = format!("produce {topic} -K | -Z --key-schema latest {options}");
-        let outcome = run(broker, &produce, [input, r#"{"line":{"sku":[]}}"#].concat());
+        let outcome = run(broker, &produce, [input, r#"|{"line":{"sku":[]}}"#].concat());
         fails(&outcome, 1, "line 3: the value does not match schema");
         assert_eq!(out(broker, &format!("consume --decode {topic} -e -K |"), ""), input);
     }
@@ -138,6 +139,6 @@ fn acls_name_subjects() {
     out(broker, "produce t --schema latest", r#"{"sku":"a"}"#);
     fails(&run(broker, "schema delete t-value", ""), 1, "acl add --subject");
     fails(&run(broker, "acl add --deny-principal User:other --subject :.:*", ""), 2, "prefixed");
-    out(broker, "acl remove --subject *", "");
+    out(broker, "acl remove --subject * --yes", "");
     out(broker, "schema register other -", LINE);
 }

@@ -1,9 +1,11 @@
 //! `millstream acl add`.
 
+use cluster::access::PermissionType;
 use protocol::messages::AccessControlEntryRecord;
 
 use super::bindings::Bindings;
-use super::{format_acl, groups_claim};
+use super::format_acl;
+use super::groups_claim::GroupsClaim;
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
 use crate::output::Output;
@@ -19,6 +21,8 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     rules: Bindings,
     #[command(flatten)]
+    groups_claim: GroupsClaim,
+    #[command(flatten)]
     brokers: Brokers,
 }
 
@@ -29,11 +33,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let creations = arguments.rules.all()?;
     let mut client = arguments.brokers.connect()?;
+    let for_groups = Vec::from_iter(creations.iter().filter(|acl| acl.principal.starts_with("Group:")));
+    if !for_groups.is_empty() {
+        // An ALLOW that matches nobody reveals nothing.
+        let denies = for_groups.iter().any(|acl| acl.permission_type == PermissionType::Deny.code());
+        arguments.groups_claim.check(&mut client, denies)?;
+    }
     let outcomes = client.retry(|client| client.create_acls(&creations))?;
-    let has_added_group = creations
-        .iter()
-        .zip(&outcomes)
-        .any(|(acl, outcome)| outcome.is_ok() && acl.principal.starts_with("Group:"));
     let mut output = Output::report();
     let mut failures = Vec::new();
     for (creation, outcome) in creations.into_iter().zip(outcomes) {
@@ -53,8 +59,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
-    if has_added_group {
-        groups_claim::warn_if_unset(&mut client);
-    }
     report_all(failures)
 }

@@ -7,8 +7,9 @@ use protocol::ids::Uuid;
 use protocol::messages::AccessControlEntryRecord;
 use serde::Serialize;
 
+use super::groups_claim::GroupsClaim;
 use super::resources::Resources;
-use super::{format_acl, groups_claim, operation};
+use super::{format_acl, operation};
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
 use crate::output::{JSON_VERSION, Output};
@@ -35,6 +36,8 @@ pub(crate) struct Arguments {
     operation: Operation,
     #[command(flatten)]
     resources: Resources,
+    #[command(flatten)]
+    groups_claim: GroupsClaim,
     #[command(flatten)]
     brokers: Brokers,
     /// Print JSON
@@ -67,12 +70,20 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .map_err(|error| Failure::usage(format!("invalid --member-of: {error}")))?;
     let mut client = arguments.brokers.connect()?;
     let acls = client.retry(|client| client.acls(&any_acl()))?;
-    if groups != UserGroups::None || arguments.principal.is_group() {
-        groups_claim::warn_if_unset(&mut client);
-    }
     let numbered = |(at, acl)| AccessControlEntryRecord { id: Uuid::from_u64_pair(0, at), ..acl };
     let acls: Acls = (1..).zip(acls).map(numbered).collect();
     let caller = ClientIdentity { principal: &arguments.principal, groups: &groups, address: arguments.host };
+    if groups != UserGroups::None || arguments.principal.is_group() {
+        let depends_on_groups = resources.iter().any(|&(kind, name)| {
+            let allows = |caller| {
+                Authorizer::default()
+                    .authorize(&acls, caller, arguments.operation, Resource { kind, name })
+                    .allows()
+            };
+            allows(caller) != allows(ClientIdentity { groups: &UserGroups::None, ..caller })
+        });
+        arguments.groups_claim.check(&mut client, depends_on_groups)?;
+    }
     let mut output = Output::report();
     let (mut decisions, mut denied) = (Vec::new(), Vec::new());
     for (kind, name) in resources {

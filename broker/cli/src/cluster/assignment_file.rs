@@ -10,7 +10,7 @@ use client::admin::cluster::TopicPartition;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::{format_partition, note};
+use super::format_partition;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -44,13 +44,12 @@ impl AssignmentFile {
         let name = if path == Path::new("-") { "standard input".into() } else { path.to_string_lossy() };
         let bytes =
             read_bytes(path).map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
-        let file =
-            Self::parse(&bytes).map_err(|why| Failure::usage(format!("{name}: {why}")).hint(EXPECTED))?;
-        let unknown = file.partitions.iter().flat_map(|it| it.unknown.keys()).chain(file.unknown.keys());
-        for key in unknown.collect::<BTreeSet<_>>() {
-            note(format_args!("warning: {name}: ignoring the unknown key {key:?}"));
-        }
-        Ok(file)
+        Self::parse(&bytes).map_err(|why| Failure::usage(format!("{name}: {why}")).hint(EXPECTED))
+    }
+
+    /// It may be a misspelled `log_dirs`.
+    pub(super) fn unknown_key(&self) -> Option<&String> {
+        self.partitions.iter().flat_map(|it| it.unknown.keys()).chain(self.unknown.keys()).next()
     }
 
     fn parse(bytes: &[u8]) -> Result<Self, String> {

@@ -96,7 +96,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.plan_output.is_requested() {
         let elections = non_preferred.into_iter().map(|(topic, partition)| Election { topic, partition });
         let details = Details { elections: elections.collect(), brokers };
-        return arguments.plan_output.write(&arguments.consent, &planned, &details);
+        return arguments.plan_output.write(&planned, &details);
     }
     let mut output = Output::stdout();
     if changes == 0 {

@@ -32,15 +32,16 @@ pub(super) fn run(
     let names: Vec<String> = canceled.iter().map(format_partition).collect();
     let done = format!("canceled: {}", if names.is_empty() { "none".to_owned() } else { names.join(" ") });
     report_all(errors).map_err(|it| with_details(it, &[done.clone(), THROTTLES_KEPT.to_owned()]))?;
-    for it in running.iter().map(Move::topic_partition).filter(|it| !canceled.contains(it)) {
-        note(format_args!("warning: {} completed before it could be canceled", format_partition(&it)));
-    }
     if keeps_throttles || others > 0 {
         note(format_args!("{THROTTLES_KEPT}"));
-        return Ok(());
+    } else {
+        let throttle = Throttle::for_topics(survey, selected.iter().map(|it| it.topic.clone()));
+        throttle.clear(client, survey).map_err(|it| with_details(it, &[done]))?;
     }
-    let throttle = Throttle::for_topics(survey, selected.iter().map(|it| it.topic.clone()));
-    throttle.clear(client, survey).map_err(|it| with_details(it, &[done]))
+    let completed = running.iter().map(Move::topic_partition).filter(|it| !canceled.contains(it));
+    let failure =
+        |it| Failure::failed(format!("{} completed before it could be canceled", format_partition(&it)));
+    report_all(completed.map(failure).collect())
 }
 
 fn print(running: &[Move], others: usize) -> Result<(), Failure> {

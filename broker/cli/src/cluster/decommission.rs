@@ -84,7 +84,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         voters::warn_of_last_spare(&quorum);
     }
     if arguments.plan_output.is_requested() {
-        return arguments.plan_output.write(&arguments.consent, &planned, &details);
+        return arguments.plan_output.write(&planned, &details);
     }
     arguments.consent.check_printed(print(&planned, &details))?;
     if !arguments.consent.confirm(&format!("decommission node {id}"))? {
@@ -177,6 +177,7 @@ fn drain(client: &mut Client, id: i32, throttle: Option<u64>) -> Result<(), Fail
 
 fn leave(client: &mut Client, voter: Option<&QuorumReplica>, details: &Details) -> Result<(), Failure> {
     let id = details.node;
+    let mut failures = Vec::new();
     if let Some(voter) = voter {
         // The moves may have taken hours.
         let quorum = client.retry(Client::quorum)?;
@@ -190,15 +191,13 @@ fn leave(client: &mut Client, voter: Option<&QuorumReplica>, details: &Details) 
                     error.code(),
                     Some(ErrorCode::UNSUPPORTED_VERSION | ErrorCode::CONTROLLER_ID_NOT_REGISTERED)
                 ) => {}
-            Err(error) => note(format_args!("warning: {error}")),
+            Err(error) => failures.push(error),
         }
     }
-    if !details.unregisters_broker {
-        return Ok(());
+    if details.unregisters_broker {
+        let error = client.retry(|client| client.unregister_broker(id)).err();
+        // With this code, the response to an earlier attempt was lost.
+        failures.extend(error.filter(|it| it.code() != Some(ErrorCode::BROKER_ID_NOT_REGISTERED)));
     }
-    match client.retry(|client| client.unregister_broker(id)) {
-        // The response to an earlier attempt was lost.
-        Err(error) if error.code() == Some(ErrorCode::BROKER_ID_NOT_REGISTERED) => Ok(()),
-        result => Ok(result?),
-    }
+    report_all(failures)
 }

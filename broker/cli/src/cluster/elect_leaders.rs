@@ -1,5 +1,6 @@
 //! `millstream cluster elect-leaders`.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::ArgGroup;
@@ -11,6 +12,7 @@ use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 
+use super::format_partition;
 use crate::brokers::Brokers;
 use crate::consent::{Consent, DRY_RUN};
 use crate::failure::{Failure, report_all};
@@ -60,6 +62,9 @@ pub(crate) struct Arguments {
         default_value = "preferred"
     )]
     election_type: ElectionType,
+    /// Hold an unclean election even where the most complete log cannot be found or chosen
+    #[arg(long)]
+    allow_shorter_log: bool,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
@@ -122,20 +127,29 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         false => !arguments.consent.dry_run,
     };
     let (mut errors, mut unrestored) = (Vec::new(), Vec::new());
-    if executed && !elected.is_empty() {
-        let election = if is_unclean { Election::Unclean } else { Election::Preferred };
+    if executed {
         reordering.apply(&mut client)?;
-        let results = client.retry(|client| client.elect_leaders(election, &elected));
+    }
+    if !arguments.allow_shorter_log {
+        errors.extend(elected.iter().filter_map(|it| Some(not_elected(it, reordering.doubt(it)?))));
+        elected.retain(|it| reordering.doubt(it).is_none());
+    }
+    if executed {
+        let election = if is_unclean { Election::Unclean } else { Election::Preferred };
+        let results = match elected.is_empty() {
+            true => Ok(BTreeMap::new()),
+            false => client.retry(|client| client.elect_leaders(election, &elected)),
+        };
         unrestored = reordering.revert(&mut client);
         let results = results?;
         elected.retain(|partition| results.get(partition).is_some_and(Result::is_ok));
         let is_failure = |error: &ClientError| error.code() != Some(ErrorCode::ELECTION_NOT_NEEDED);
-        errors.extend(results.into_values().filter_map(Result::err).filter(is_failure));
+        errors.extend(results.into_values().filter_map(Result::err).filter(is_failure).map(Failure::from));
     }
     let not_needed = selected.len().saturating_sub(elected.len() + errors.len());
     let elected = elected.into_iter().map(|(topic, index)| Row { topic, index }).collect();
     print(&Listing { version: JSON_VERSION, executed, elected, not_needed }, arguments.json)?;
-    errors.append(&mut unrestored);
+    errors.extend(unrestored.into_iter().map(Failure::from));
     report_all(errors)
 }
 
@@ -169,6 +183,11 @@ fn select(
         selected.extend(topic.partitions.into_iter().map(|partition| (topic.name.clone(), partition)));
     }
     Ok(selected)
+}
+
+fn not_elected(partition: &TopicPartition, why: &str) -> Failure {
+    Failure::failed(format!("cannot elect the most complete log of {}: {why}", format_partition(partition)))
+        .hint("try again later, or add --allow-shorter-log to accept the loss of more records")
 }
 
 fn unclean_action(partitions: usize) -> String {

@@ -96,7 +96,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     warn(&mut client, &planned, quorum.voters.len(), candidates.len())?;
     if arguments.plan_output.is_requested() {
-        return arguments.plan_output.write(&arguments.consent, &planned, &details);
+        return arguments.plan_output.write(&planned, &details);
     }
     let steps = describe(&survey, &planned, &details);
     let is_confirmed = if steps.is_empty() {

@@ -36,6 +36,8 @@ pub(crate) struct Arguments {
     replicas: Option<u8>,
     #[command(flatten)]
     consent: Confirmation,
+    #[command(flatten)]
+    min_isr: moves::MinIsrCheck,
     /// Limit each broker's reassignment traffic, such as 50MB/s
     #[arg(long, value_name = "RATE", value_parser = throttle::rate)]
     throttle: Option<u64>,
@@ -66,9 +68,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         &arguments.to,
         Goal::Balance(arguments.replicas.map(usize::from)),
     )?;
-    moves::warn_of_eligible_leaders(&mut client, &planned);
+    arguments.min_isr.check(&mut client, &planned)?;
     if arguments.plan_output.is_requested() {
-        return arguments.plan_output.write(&arguments.consent, &planned, &());
+        return arguments.plan_output.write(&planned, &());
     }
     let mut output = Output::stdout();
     if planned.is_empty() {

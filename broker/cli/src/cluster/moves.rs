@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::assignment_file::{AssignmentFile, Entry};
 use super::{format_partition, format_size, ids, note};
-use crate::failure::Failure;
+use crate::failure::{Failure, report_all};
 use crate::output::{JSON_VERSION, Output, Table};
 
 /// The reassignment of one partition.
@@ -53,12 +53,20 @@ struct Listing<'a, D> {
 #[derive(clap::Args)]
 pub(super) struct PlanOutput {
     /// Only print the plan, as JSON
-    #[arg(long)]
+    #[arg(long, conflicts_with = "yes")]
     json: bool,
     /// Only write the plan to a file, or - for standard output, in the format of `millstream cluster
     /// reassign` and kafka-reassign-partitions.sh
     #[arg(long, value_name = "FILE", conflicts_with_all = ["json", "yes"])]
     export: Option<PathBuf>,
+}
+
+/// The option of the commands that can lower a replication factor.
+#[derive(clap::Args)]
+pub(super) struct MinIsrCheck {
+    /// Lower the replication factor even below the topic's min.insync.replicas
+    #[arg(long)]
+    allow_below_min_isr: bool,
 }
 
 /// The confirmation and dry-run options.
@@ -221,26 +229,28 @@ fn check_free_space(survey: &Survey, moves: &[Move]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Kafka: replicas that leave an ISR smaller than min.insync.replicas stay eligible leaders, even if they
-/// were reassigned away. After an unclean stop of the remaining ones the controller waits for them for ever.
-pub(super) fn warn_of_eligible_leaders(client: &mut Client, planned: &[Move]) {
-    let lowered = planned.iter().filter(|it| it.after.len() < it.before.len());
-    let topics: BTreeSet<String> = lowered.map(|it| it.topic.clone()).collect();
-    if topics.is_empty() {
-        return;
-    }
-    match client.min_insync_replicas(topics.into_iter()) {
-        Ok(min_isr) => {
-            for (topic, (replicas, min_isr)) in below_min_isr(planned, &min_isr) {
-                note(format_args!(
-                    "warning: {topic} would have fewer replicas ({replicas}) than its min.insync.replicas \
-                     ({min_isr}). The controller then keeps the removed replicas as eligible leaders, and \
-                     after a crash the partition has no leader until an unclean election. Set the topic's \
-                     min.insync.replicas to {replicas} first."
-                ));
-            }
+impl MinIsrCheck {
+    /// Kafka: replicas that leave an ISR smaller than min.insync.replicas stay eligible leaders, even if they
+    /// were reassigned away. After an unclean stop of the remaining ones the controller waits for them for ever.
+    pub(super) fn check(&self, client: &mut Client, planned: &[Move]) -> Result<(), Failure> {
+        let lowered = planned.iter().filter(|it| it.after.len() < it.before.len());
+        let topics: BTreeSet<String> = lowered.map(|it| it.topic.clone()).collect();
+        if topics.is_empty() || self.allow_below_min_isr {
+            return Ok(());
         }
-        Err(error) => note(format_args!("warning: failed to compare with min.insync.replicas: {error}")),
+        let min_isr =
+            client.retry(|client| client.min_insync_replicas(topics.iter().cloned())).map_err(|error| {
+                Failure::from(error)
+                    .hint("--allow-below-min-isr skips the comparison with min.insync.replicas")
+            })?;
+        let failure = |(topic, (replicas, min_isr))| {
+            Failure::failed(format!(
+                "{topic} would have fewer replicas ({replicas}) than its min.insync.replicas ({min_isr}), so \
+                 after a crash it would have no leader until an unclean election"
+            ))
+            .hint(format!("set its min.insync.replicas to {replicas} first, or add --allow-below-min-isr"))
+        };
+        report_all(below_min_isr(planned, &min_isr).into_iter().map(failure).collect())
     }
 }
 
@@ -276,20 +286,12 @@ impl PlanOutput {
     }
 
     /// `details` adds its fields to the output of `--json`.
-    pub(super) fn write(
-        &self,
-        consent: &Confirmation,
-        moves: &[Move],
-        details: &impl Serialize,
-    ) -> Result<(), Failure> {
+    pub(super) fn write(&self, moves: &[Move], details: &impl Serialize) -> Result<(), Failure> {
         if let Some(path) = &self.export {
             let entry = |it: &Move| Entry::new(it.topic_partition(), &it.after, &it.log_dirs);
             AssignmentFile::new(moves.iter().map(entry).collect()).write(path)?;
             note(format_args!("exported a plan for {} partitions; nothing was changed", moves.len()));
             return Ok(());
-        }
-        if consent.yes {
-            note(format_args!("warning: --json only prints the plan; nothing was changed"));
         }
         let mut output = Output::stdout();
         output.json(&Listing { version: JSON_VERSION, moves, details })?;
@@ -334,14 +336,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_lowering_replicas_below_min_isr_is_warned_of() {
+    fn only_lowering_replicas_below_min_isr_is_refused() {
         let min_isr = BTreeMap::from([("orders".to_owned(), 2)]);
-        let is_warned = |before: &[i32], after: &[i32]| {
+        let is_refused = |before: &[i32], after: &[i32]| {
             let (topic, before, after) = ("orders".to_owned(), before.to_vec(), after.to_vec());
             !below_min_isr(&[Move { topic, before, after, ..Move::default() }], &min_isr).is_empty()
         };
-        assert!(is_warned(&[1, 2, 3], &[1]));
-        assert!(!is_warned(&[1, 2, 3], &[1, 2]));
-        assert!(!is_warned(&[1], &[2]));
+        assert!(is_refused(&[1, 2, 3], &[1]));
+        assert!(!is_refused(&[1, 2, 3], &[1, 2]));
+        assert!(!is_refused(&[1], &[2]));
     }
 }

@@ -40,6 +40,8 @@ pub(crate) struct Arguments {
     file: Option<PathBuf>,
     #[command(flatten)]
     consent: Confirmation,
+    #[command(flatten)]
+    min_isr: moves::MinIsrCheck,
     /// The same as --yes
     #[arg(long, conflicts_with_all = ["action", "json"])]
     execute: bool,
@@ -71,6 +73,9 @@ pub(crate) struct Arguments {
     /// Print JSON; without --verify or --list, only print the plan and the rollback
     #[arg(long, conflicts_with_all = ["yes", "rollback"])]
     json: bool,
+    /// Accept a file with keys that Kafka's format lacks
+    #[arg(long, requires = "file")]
+    ignore_unknown_keys: bool,
     /// Kafka's script needs this while other partitions are being reassigned
     #[arg(long = "additional", hide = true)]
     _additional: bool,
@@ -85,6 +90,12 @@ struct Listing<'a> {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let file = arguments.file.as_deref().map(AssignmentFile::read).transpose()?;
+    if let Some(key) =
+        file.as_ref().and_then(AssignmentFile::unknown_key).filter(|_| !arguments.ignore_unknown_keys)
+    {
+        let failure = Failure::usage(format!("the file has the unknown key {key:?}"));
+        return Err(failure.hint("correct it, or add --ignore-unknown-keys"));
+    }
     let mut client = arguments.brokers.connect()?;
     let survey = Survey::collect_with_reassignments(&mut client)?;
     if arguments.list {
@@ -135,7 +146,7 @@ fn execute(
         it.before != it.after || directories.mismatch(it).is_some() || directories.is_moving(it)
     });
     moves::check(survey, &planned)?;
-    moves::warn_of_eligible_leaders(client, &planned);
+    arguments.min_isr.check(client, &planned)?;
     let before = |it: &Move| Entry::new(it.topic_partition(), &it.before, &directories.current(it));
     let rollback = AssignmentFile::new(planned.iter().map(before).collect());
     let mut output = Output::stdout();

@@ -21,6 +21,7 @@ use super::stall::StallWatch;
 use super::throttle::Throttle;
 use super::{format_partition, ids, note, with_details};
 use crate::failure::{Failure, report_all};
+use crate::printable::printable_lines;
 use crate::progress::{Progress, Unit};
 
 /// The limits of one step. A single partition that exceeds the byte limit forms its own step.
@@ -319,7 +320,7 @@ impl<'a> Mover<'a> {
 
     /// A closed standard output must not abandon the plan half-way, so write errors are ignored.
     fn print(&self, line: &str) {
-        let _ = self.progress.suspend(|| writeln!(io::stdout(), "{line}"));
+        let _ = self.progress.suspend(|| writeln!(io::stdout(), "{}", printable_lines(line)));
     }
 
     fn report(&self, failure: Failure) {

@@ -30,6 +30,7 @@ pub(super) struct Bounds {
     start: Start,
     until: Option<i64>,
     stops_at_end: bool,
+    allows_nearest: bool,
 }
 
 /// The offsets of a partition that remain to be read.
@@ -52,7 +53,7 @@ struct ListedOffsets {
 
 impl Bounds {
     pub(super) fn of(given: &[Bound], stops_at_end: bool) -> Result<Self, String> {
-        let mut bounds = Self { start: Start::Beginning, until: None, stops_at_end };
+        let mut bounds = Self { start: Start::Beginning, until: None, stops_at_end, allows_nearest: false };
         let (mut starts, mut ends) = (0, 0);
         for bound in given {
             match bound {
@@ -64,12 +65,19 @@ impl Bounds {
             return Err("give at most one start position (-o, --since, --from-beginning) and one stop time"
                 .to_owned());
         }
+        if matches!((bounds.start, bounds.until), (Start::Since(since), Some(until)) if since > until) {
+            return Err("the start time is later than the stop time; exchange --since and --until".to_owned());
+        }
         Ok(bounds)
     }
 
-    /// Whether the start time is later than the stop time.
-    pub(super) fn is_reversed(&self) -> bool {
-        matches!((self.start, self.until), (Start::Since(since), Some(until)) if since > until)
+    /// Sets whether a start offset outside the log may become the log's start or end.
+    pub(super) fn with_nearest(self, allows_nearest: bool) -> Self {
+        Self { allows_nearest, ..self }
+    }
+
+    pub(super) fn allows_nearest(&self) -> bool {
+        self.allows_nearest
     }
 
     /// Resolves the bounds to a range for each partition, using the partitions' current offsets.
@@ -187,9 +195,6 @@ mod tests {
     fn two_start_positions_are_rejected() {
         let bounds = |given: &[Bound]| Bounds::of(given, false);
         assert!(bounds(&[Start(End), Start(At(5))]).is_err() && bounds(&[Until(1), Until(2)]).is_err());
-        assert!(
-            bounds(&[Until(9), Start(At(5))]).is_ok()
-                && bounds(&[Until(9), Start(Since(10))]).unwrap().is_reversed()
-        );
+        assert!(bounds(&[Until(9), Start(At(5))]).is_ok() && bounds(&[Until(9), Start(Since(10))]).is_err());
     }
 }

@@ -18,9 +18,10 @@ use protocol::error_code::ErrorCode;
 
 use super::decoder::Decoder;
 use super::printer::{OutputFormat, Printer};
-use super::reader::{Consumed, Reader, print_notice};
+use super::reader::{Consumed, Reader};
 use crate::failure::{Failure, check_complete};
 use crate::interrupt::{CHECK_INTERVAL, Interrupt};
+use crate::output::remark;
 use crate::progress::{Progress, Unit};
 
 pub(super) struct Settings {
@@ -54,22 +55,22 @@ impl Consumer {
         group: Option<GroupSession>,
         settings: Settings,
     ) -> Result<Self, Failure> {
-        let printer = Printer::stdout(group.is_none())?;
+        let printer = Printer::stdout(group.is_some())?;
         let interrupt = if group.is_some() { Interrupt::watch()? } else { Interrupt::default() };
         Ok(Self { client, group, settings, printer, interrupt, active_at: Instant::now() })
     }
 
     pub(super) fn run(mut self, mut reader: Reader) -> Result<(), Failure> {
+        if self.group.is_none() {
+            reader.check_start(|_| true)?;
+        }
         let total = reader.offsets_left().filter(|_| self.group.is_none() && !self.settings.is_quiet);
         let mut progress = total.map_or_else(Progress::hidden, |_| Progress::beside_output(Unit::Records));
         progress.set_total(total.unwrap_or(0).min(self.settings.count));
         let consumed = self.consume(&mut reader, &mut progress);
         progress.finish();
-        if consumed.is_err() {
-            // The records before a failed fetch are valid. The first failure is the one to report.
-            let _ = self.drain();
-        }
-        self.settings.decoder.report_absent_fields();
+        // The records before a failed fetch are valid. The first failure is the one to report.
+        let consumed = consumed.and(self.finish_output());
         let is_drained = !(self.has_count() || self.interrupt.is_raised() || self.printer.is_closed());
         let mut omissions = reader.into_omissions(&mut self.client, is_drained);
         omissions.extend(&self.settings.decoder.omissions());
@@ -77,7 +78,7 @@ impl Consumer {
             (Ok(()) | Err(Failure::BrokenPipe), closed) => closed.and_then(|()| check_complete(&omissions)),
             (Err(failure), Ok(())) => Err(failure),
             (Err(failure), Err(_)) => {
-                print_notice(&format!("the offsets could not be committed; {REPRINTED}"));
+                remark(&format!("the offsets could not be committed; {REPRINTED}"));
                 Err(failure)
             }
         }
@@ -104,11 +105,11 @@ impl Consumer {
             }
             if self.is_finished(reader)? {
                 if let Some(notice) = self.describe_no_partitions(reader) {
-                    print_notice(&notice);
+                    remark(&notice);
                 }
                 return Ok(());
             }
-            // Without a stop position, there is no end at which to report them.
+            // Without a stop position, there may be no end at which to fail for them.
             if reader.offsets_left().is_none() {
                 self.settings.decoder.report_absent_fields();
             }
@@ -123,7 +124,7 @@ impl Consumer {
     }
 
     fn describe_no_partitions(&self, reader: &Reader) -> Option<String> {
-        let has_none = self.printer.written().is_empty() && !reader.topic_names().is_empty();
+        let has_none = self.printer.delivered().is_empty() && !reader.topic_names().is_empty();
         let group = self.group.as_ref().filter(|_| has_none)?;
         Some(format!("other members of group {} have all the partitions", group.group()))
     }
@@ -132,18 +133,18 @@ impl Consumer {
     fn follow_group(&mut self, reader: &mut Reader) -> Result<(), Failure> {
         let Some(group) = &mut self.group else { return Ok(()) };
         group.subscribe(reader.topic_names());
-        if group.keep_alive(&mut self.client, self.printer.written()).map_err(group_failure)? {
+        self.printer.check_delivery();
+        let offsets = committable(&self.printer, &self.settings.decoder);
+        if group.keep_alive(&mut self.client, offsets).map_err(group_failure)? {
             return Ok(());
         }
+        self.printer.stop()?;
         // Order: the next owners of the partitions read the offsets as soon as this member has rejoined.
-        match group.commit(&mut self.client, self.printer.written()) {
-            Err(error) if error.code().is_some_and(is_fenced) => {
-                print_notice(&format!("{error}; {REPRINTED}"))
-            }
+        match group.commit(&mut self.client, committable(&self.printer, &self.settings.decoder)) {
+            Err(error) if error.code().is_some_and(is_fenced) => remark(&format!("{error}; {REPRINTED}")),
             result => result?,
         }
-        self.printer.discard();
-        self.printer.track(CommittedOffsets::new());
+        let before = self.printer.untrack();
         let assignment = match join(group, &mut self.client, &self.interrupt) {
             Ok(Some(assignment)) => assignment,
             Err(error) if !self.interrupt.is_raised() => return Err(group_failure(error)),
@@ -151,13 +152,19 @@ impl Consumer {
         };
         let has_offsets = assignment.values().flat_map(|offsets| offsets.values()).any(Option::is_some);
         if std::mem::take(&mut self.settings.has_start_position) && has_offsets {
-            print_notice(&format!(
+            remark(&format!(
                 "group {} continues at its committed offsets; move them with `millstream group reset-offsets`",
                 group.group()
             ));
         }
         reader.refresh_after(&mut self.client, Duration::ZERO)?;
-        self.printer.track(reader.assign(&assignment));
+        reader.check_start(|(topic, index)| {
+            assignment.get(topic).and_then(|it| it.get(index)) == Some(&None)
+        })?;
+        // The printer counts from the group's offsets, but the reader may continue further on.
+        let starts = reader.assign(&assignment);
+        reader.assign(&self.printer.resume(&before, &assignment));
+        self.printer.track(starts);
         self.active_at = Instant::now();
         Ok(())
     }
@@ -196,19 +203,29 @@ impl Consumer {
 
     /// Writes the buffered records. Returns false if a signal or a rebalance came first.
     fn drain(&mut self) -> Result<bool, Failure> {
-        while !self.printer.is_empty() {
+        self.drain_while(Printer::is_busy)
+    }
+
+    fn drain_while(&mut self, is_pending: fn(&Printer) -> bool) -> Result<bool, Failure> {
+        while is_pending(&self.printer) {
             if self.interrupt.is_raised() || !self.owns_partitions()? {
-                self.printer.complete_record()?;
                 return Ok(false);
             }
-            self.printer.write(CHECK_INTERVAL)?;
+            self.printer.advance(CHECK_INTERVAL)?;
         }
         Ok(true)
     }
 
+    /// Waits for the reader of a pipe, so that its last records are committed too.
+    fn finish_output(&mut self) -> Result<(), Failure> {
+        self.drain_while(|printer| !printer.is_delivered())?;
+        self.printer.stop()
+    }
+
     fn owns_partitions(&mut self) -> Result<bool, Failure> {
         let Some(group) = &mut self.group else { return Ok(true) };
-        group.keep_alive(&mut self.client, self.printer.written()).map_err(group_failure)
+        let offsets = committable(&self.printer, &self.settings.decoder);
+        group.keep_alive(&mut self.client, offsets).map_err(group_failure)
     }
 
     fn has_count(&self) -> bool {
@@ -216,7 +233,7 @@ impl Consumer {
     }
 
     fn is_finished(&mut self, reader: &Reader) -> Result<bool, Failure> {
-        if !self.printer.is_empty() {
+        if self.printer.is_busy() {
             return Ok(false);
         }
         // A partition that cannot be read is not idle.
@@ -238,15 +255,23 @@ impl Consumer {
         Ok(true)
     }
 
-    /// Commits what was written, and leaves the group.
+    /// Commits what was delivered, and leaves the group.
     fn close(mut self) -> Result<(), Failure> {
         let Some(mut group) = self.group else { return Ok(()) };
-        let committed = group.commit(&mut self.client, self.printer.written());
+        self.printer.check_delivery();
+        let committed = group.commit(&mut self.client, committable(&self.printer, &self.settings.decoder));
         if let Err(error) = group.leave(&mut self.client) {
-            print_notice(&format!("{error}; the group removes this member after --session-timeout"));
+            remark(&format!("{error}; the group removes this member after --session-timeout"));
         }
         committed.map_err(|error| Failure::from(error).hint(REPRINTED))
     }
+}
+
+/// A filter with a misspelled field would make the group skip records for good, so nothing is committed until
+/// each of its fields was found.
+fn committable<'p>(printer: &'p Printer, decoder: &Decoder) -> &'p CommittedOffsets {
+    static NONE: CommittedOffsets = CommittedOffsets::new();
+    if decoder.absent_fields().next().is_some() { &NONE } else { printer.delivered() }
 }
 
 /// Waits for an assignment, and prints a notice if that takes long.
@@ -258,7 +283,7 @@ fn join(
     let (name, started, has_noticed) = (group.group().to_owned(), Instant::now(), Cell::new(false));
     group.join(client, &|| {
         if started.elapsed() >= JOIN_NOTICE_DELAY && !has_noticed.replace(true) {
-            print_notice(&format!(
+            remark(&format!(
                 "waiting for group {name} to rebalance; a killed member delays this until its session expires"
             ));
         }

@@ -25,6 +25,7 @@ pub(super) struct DecoderSettings {
     pub(super) notation: Notation,
     pub(super) filter: Option<Expression>,
     pub(super) skips_undecodable: bool,
+    pub(super) allows_absent_fields: bool,
     /// Whether a group commits the records that are passed, so that a later run would not see them.
     pub(super) commits: bool,
 }
@@ -104,17 +105,33 @@ impl Decoder {
         Ok(Some(replacements))
     }
 
-    /// Names each of the filter's fields that no record has had, once.
+    /// The filter's fields that no record has had, unless that is allowed. They are probably misspelled.
+    pub(super) fn absent_fields(&self) -> impl Iterator<Item = &str> {
+        let filter = self.settings.filter.iter().filter(|_| !self.settings.allows_absent_fields);
+        filter
+            .flat_map(Expression::field_presence)
+            .filter(|(_, is_present)| !is_present)
+            .map(|(name, _)| name)
+    }
+
+    /// Names each of them once.
     pub(super) fn report_absent_fields(&mut self) {
-        for (name, is_present) in self.settings.filter.iter().flat_map(Expression::field_presence) {
-            if !is_present && self.reported_fields.insert(name.to_owned()) {
-                remark(&format!("warning: no record read so far has the filter's field {name}"));
-            }
+        let names: BTreeSet<String> = self.absent_fields().map(str::to_owned).collect();
+        for name in names.difference(&self.reported_fields) {
+            remark(&format!("no record read so far has the filter's field {name}"));
         }
+        self.reported_fields = names;
     }
 
     pub(super) fn omissions(&self) -> Omissions {
         let mut omissions = Omissions::default();
+        for name in self.absent_fields() {
+            let effect = if self.settings.commits { ", so the group's offsets stay" } else { "" };
+            let message = format!(
+                "no record has the filter's field {name}{effect}; correct it, or add --allow-absent-fields"
+            );
+            omissions.add(OmissionReason::Unreadable, message);
+        }
         if self.untested > 0 {
             let message = format!("the filter could not test {}", count(self.untested, "record"));
             omissions.add(OmissionReason::Unreadable, message);

@@ -1,19 +1,25 @@
-//! Writes records to standard output, and tracks up to which offsets they have been written.
+//! Writes records to standard output, and tracks up to which offsets they have been delivered.
+//!
+//! A record in a pipe is lost if the reader exits, so it is delivered only once it has left the pipe. What the
+//! reader does with it then cannot be known. Any other output delivers a record when it is written.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::mem;
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use client::admin::groups::CommittedOffsets;
+use client::group::Assignment;
 use rustix::event::PollFlags;
+use rustix::io::ioctl_fionread;
 
 use super::reader::Consumed;
-use super::template::Template;
+use super::template::{Template, escape_from};
 use crate::envelope::{Envelope, Headers, Text};
 use crate::failure::Failure;
 use crate::interrupt::{CHECK_INTERVAL, becomes_ready};
@@ -35,20 +41,27 @@ impl OutputFormat {
 pub(super) struct Printer {
     out: File,
     is_file: bool,
+    is_terminal: bool,
+    /// Whether the output is a pipe, and a group depends on what is read from it.
+    watches_pipe: bool,
     write_bytes_max: usize,
     buffer: Vec<u8>,
-    /// How much of the buffer has been written.
+    /// This and the other positions count the bytes of the whole output.
+    buffer_start: usize,
     written_bytes: usize,
+    written_at: Instant,
     /// Where the first record that is not completely written starts.
     record_start: usize,
-    marks: VecDeque<Mark>,
-    /// For each assigned partition, the offset after the records that are completely written.
-    written: CommittedOffsets,
+    unwritten: VecDeque<Mark>,
+    /// Written, but not known to be delivered.
+    unread: VecDeque<Mark>,
+    /// For each assigned partition, the offset after the records that are delivered.
+    delivered: CommittedOffsets,
     /// The number of records that are written or buffered.
     records: u64,
 }
 
-/// The end of a record in the buffer, or of offsets that have nothing to print.
+/// The end of a record in the output, or of offsets that have nothing to print.
 struct Mark {
     end: usize,
     is_record: bool,
@@ -59,27 +72,35 @@ struct Mark {
 /// A pipe that is ready takes this much at once without blocking.
 const PIPE_BUF: usize = 4096;
 const BUFFER_BYTES: usize = 64 << 10;
+const MARKS_MAX: usize = 64 << 10;
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
+const READER_PAUSE_MIN: Duration = Duration::from_micros(20);
 
 impl Printer {
-    /// Unless it `may_block`, the printer writes only as much at a time as a pipe takes immediately.
-    pub(super) fn stdout(may_block: bool) -> Result<Self, Failure> {
+    /// For a group's member, which must not block, it writes only as much at a time as a pipe takes immediately.
+    pub(super) fn stdout(is_member: bool) -> Result<Self, Failure> {
         let out =
             io::stdout().as_fd().try_clone_to_owned().map_err(|error| Failure::from_output_error(&error))?;
-        Ok(Self::new(out.into(), may_block))
+        Ok(Self::new(out.into(), is_member))
     }
 
-    fn new(out: File, may_block: bool) -> Self {
-        let is_file = out.metadata().is_ok_and(|metadata| metadata.is_file());
+    fn new(out: File, is_member: bool) -> Self {
+        let kind = out.metadata().ok().map(|metadata| metadata.file_type());
+        let is_file = kind.is_some_and(|it| it.is_file());
         Self {
-            out,
             is_file,
-            write_bytes_max: if may_block || is_file { usize::MAX } else { PIPE_BUF },
+            is_terminal: out.is_terminal(),
+            watches_pipe: is_member && kind.is_some_and(|it| it.is_fifo()),
+            out,
+            write_bytes_max: if is_member && !is_file { PIPE_BUF } else { usize::MAX },
             buffer: Vec::new(),
+            buffer_start: 0,
             written_bytes: 0,
+            written_at: Instant::now(),
             record_start: 0,
-            marks: VecDeque::new(),
-            written: CommittedOffsets::new(),
+            unwritten: VecDeque::new(),
+            unread: VecDeque::new(),
+            delivered: CommittedOffsets::new(),
             records: 0,
         }
     }
@@ -87,19 +108,23 @@ impl Printer {
     pub(super) fn push(&mut self, format: &OutputFormat, topic: &Rc<str>, consumed: &Consumed<'_>) {
         match format {
             OutputFormat::Text { template, shows_null } => {
-                template.render(topic, consumed, *shows_null, &mut self.buffer);
+                template.render(topic, consumed, *shows_null, self.is_terminal, &mut self.buffer);
             }
             OutputFormat::Json => {
+                let start = self.buffer.len();
                 serde_json::to_writer(&mut self.buffer, &envelope(topic, consumed))
                     .expect("an envelope has string keys, and writing to memory does not fail");
                 self.buffer.push(b'\n');
+                if self.is_terminal {
+                    escape_from(start, &mut self.buffer);
+                }
             }
         }
         self.mark(true, (topic.clone(), consumed.partition, consumed.offset + 1));
     }
 
     /// Advances a partition's offset past transaction markers and aborted records, once the records before
-    /// them are written.
+    /// them are delivered.
     pub(super) fn skip_to(&mut self, topic: &Rc<str>, partition: i32, offset: i64) {
         self.mark(false, (topic.clone(), partition, offset));
     }
@@ -108,26 +133,30 @@ impl Printer {
         self.records
     }
 
-    /// Includes a record that is partly written.
-    pub(super) fn unwritten_records(&self) -> usize {
-        self.marks.iter().filter(|mark| mark.is_record).count()
+    pub(super) fn undelivered_records(&self) -> usize {
+        self.unread.iter().chain(&self.unwritten).filter(|mark| mark.is_record).count()
     }
 
-    pub(super) fn written(&self) -> &CommittedOffsets {
-        &self.written
+    pub(super) fn delivered(&self) -> &CommittedOffsets {
+        &self.delivered
     }
 
     /// Sets the partitions to track, with their current offsets.
     pub(super) fn track(&mut self, offsets: CommittedOffsets) {
-        self.written = offsets;
+        self.delivered = offsets;
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.marks.is_empty()
+    /// Whether the caller must call [`Self::advance`] before it pushes more.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.unwritten.is_empty() || self.unread.len() >= MARKS_MAX
+    }
+
+    pub(super) fn is_delivered(&self) -> bool {
+        self.unwritten.is_empty() && self.unread.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.buffer.len() >= BUFFER_BYTES || self.marks.len() >= BUFFER_BYTES
+        self.buffer.len() >= BUFFER_BYTES || self.unwritten.len() >= MARKS_MAX
     }
 
     fn is_inside_record(&self) -> bool {
@@ -143,37 +172,63 @@ impl Printer {
         becomes_ready(&self.out, PollFlags::OUT, wait)
     }
 
-    /// Writes once, if the output is ready within `wait`.
-    pub(super) fn write(&mut self, wait: Duration) -> Result<(), Failure> {
-        if self.written_bytes < self.buffer.len() && self.becomes_ready(wait) {
-            let end = self.write_end();
-            match self.out.write(&self.buffer[self.written_bytes..end]) {
+    /// Writes once if the output is ready within `wait`. With nothing to write, it waits briefly for the reader.
+    pub(super) fn advance(&mut self, wait: Duration) -> Result<(), Failure> {
+        if self.unwritten.is_empty() && !self.unread.is_empty() {
+            // No event reports that a pipe is empty. The pause grows with the time that the reader has taken.
+            let pause = (self.written_at.elapsed() / 8).max(READER_PAUSE_MIN).min(wait);
+            let is_closed = becomes_ready(&self.out, PollFlags::empty(), pause);
+            self.check_delivery();
+            return if is_closed && !self.unread.is_empty() { Err(Failure::BrokenPipe) } else { Ok(()) };
+        }
+        let (start, end) = (self.written_bytes - self.buffer_start, self.write_end() - self.buffer_start);
+        let is_ready = start < end && self.becomes_ready(wait);
+        if is_ready {
+            match self.out.write(&self.buffer[start..end]) {
                 Ok(bytes) => self.written_bytes += bytes,
                 Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
                 Err(error) => return Err(Failure::from_output_error(&error)),
             }
         }
-        let complete = self.marks.partition_point(|mark| mark.end <= self.written_bytes);
-        for Mark { end, position, .. } in self.marks.drain(..complete) {
-            self.record_start = end;
-            if let Some((topic, partition, offset)) = position
-                && let Some(offsets) = self.written.get_mut(&*topic)
-            {
-                offsets.insert(partition, offset);
-            }
+        while let Some(mark) = self.unwritten.pop_front_if(|mark| mark.end <= self.written_bytes) {
+            self.record_start = mark.end;
+            self.unread.push_back(mark);
         }
-        if self.marks.is_empty() {
+        if self.unwritten.is_empty() {
             self.buffer.clear();
-            (self.written_bytes, self.record_start) = (0, 0);
+            (self.buffer_start, self.written_at) = (self.written_bytes, Instant::now());
+        }
+        // A pipe that keeps up is asked once per buffer, not once per write.
+        if !self.watches_pipe || !is_ready || self.unwritten.is_empty() {
+            self.check_delivery();
         }
         Ok(())
     }
 
-    /// Tries briefly to write the rest of a partly written record.
-    pub(super) fn complete_record(&mut self) -> Result<(), Failure> {
+    /// Advances the offsets over what has left the pipe. Bytes of other writers in it only delay that.
+    pub(super) fn check_delivery(&mut self) {
+        let asks = self.watches_pipe && !self.unread.is_empty();
+        let held = if asks { ioctl_fionread(&self.out).map_or(usize::MAX, |it| it as usize) } else { 0 };
+        let read_bytes = self.written_bytes.saturating_sub(held);
+        while let Some(Mark { position, .. }) = self.unread.pop_front_if(|mark| mark.end <= read_bytes) {
+            if let Some((topic, partition, offset)) = position
+                && let Some(offsets) = self.delivered.get_mut(&*topic)
+            {
+                offsets.insert(partition, offset);
+            }
+        }
+    }
+
+    /// Drops the records that are not yet written, and tries briefly to deliver the others. The rest of a partly
+    /// written record is kept, so that the output stays well-formed.
+    pub(super) fn stop(&mut self) -> Result<(), Failure> {
+        let dropped = self.unwritten.split_off(usize::from(self.is_inside_record()));
+        self.records -= dropped.iter().filter(|mark| mark.is_record).count() as u64;
+        self.buffer
+            .truncate(self.unwritten.front().map_or(self.written_bytes, |it| it.end) - self.buffer_start);
         let deadline = Instant::now() + COMPLETION_TIMEOUT;
-        while self.is_inside_record() && Instant::now() < deadline {
-            self.write(CHECK_INTERVAL)?;
+        while !self.is_delivered() && Instant::now() < deadline {
+            self.advance(CHECK_INTERVAL)?;
         }
         Ok(())
     }
@@ -186,28 +241,42 @@ impl Printer {
         Ok(())
     }
 
-    /// Drops the buffered records, which their partitions' next owner will read. The rest of a partly written
-    /// record is kept, so that the output stays well-formed.
-    pub(super) fn discard(&mut self) {
-        let mut dropped = mem::take(&mut self.marks);
-        if self.is_inside_record() {
-            self.marks.extend(dropped.pop_front().map(|mark| Mark { position: None, ..mark }));
+    /// Returns the delivered offsets, and tracks no partition until [`Self::track`].
+    pub(super) fn untrack(&mut self) -> CommittedOffsets {
+        mem::take(&mut self.delivered)
+    }
+
+    /// Returns where to continue after a rebalance. A partition that is back at the offset that it had `before`
+    /// continues after its records in the pipe, which would otherwise be printed twice.
+    pub(super) fn resume(&mut self, before: &CommittedOffsets, assignment: &Assignment) -> Assignment {
+        let mut next = assignment.clone();
+        for mark in self.unread.iter_mut().chain(&mut self.unwritten) {
+            let Some((topic, partition, offset)) = &mark.position else { continue };
+            let committed = assignment.get(&**topic).and_then(|it| *it.get(partition)?);
+            if committed.is_some()
+                && committed == before.get(&**topic).and_then(|it| it.get(partition).copied())
+            {
+                next.get_mut(&**topic).expect("the topic is assigned").insert(*partition, Some(*offset));
+            } else {
+                mark.position = None;
+            }
         }
-        self.records -= dropped.iter().filter(|mark| mark.is_record).count() as u64;
-        self.buffer.truncate(self.marks.front().map_or(self.written_bytes, |mark| mark.end));
+        next
     }
 
     fn mark(&mut self, is_record: bool, position: (Rc<str>, i32, i64)) {
         self.records += u64::from(is_record);
-        self.marks.push_back(Mark { end: self.buffer.len(), is_record, position: Some(position) });
+        let end = self.buffer_start + self.buffer.len();
+        self.unwritten.push_back(Mark { end, is_record, position: Some(position) });
     }
 
     /// Ends a write at the end of a record if possible, so that stopping leaves no partial record.
     fn write_end(&self) -> usize {
         let limit = self.written_bytes.saturating_add(self.write_bytes_max);
-        let fitting = self.marks.partition_point(|mark| mark.end <= limit);
-        let end = fitting.checked_sub(1).map(|last| self.marks[last].end);
-        end.filter(|end| *end > self.written_bytes).unwrap_or(limit)
+        let fitting = self.unwritten.partition_point(|mark| mark.end <= limit);
+        let end = fitting.checked_sub(1).map(|last| self.unwritten[last].end);
+        end.filter(|end| *end > self.written_bytes)
+            .unwrap_or(limit.min(self.buffer_start + self.buffer.len()))
     }
 }
 
@@ -228,33 +297,55 @@ fn envelope<'a>(topic: &'a str, consumed: &Consumed<'a>) -> Envelope<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
+    use std::io::{PipeReader, Read};
     use std::os::fd::OwnedFd;
 
     use super::*;
 
-    #[test]
-    fn offsets_advance_only_over_completely_written_records() {
-        let (mut pipe, out) = io::pipe().unwrap();
-        let mut printer = Printer::new(OwnedFd::from(out).into(), false);
+    /// Returns a printer with a record of each size in partition 0 of `t`.
+    fn piped(sizes: &[usize]) -> (Printer, PipeReader) {
+        let (pipe, out) = io::pipe().unwrap();
+        let mut printer = Printer::new(OwnedFd::from(out).into(), true);
         printer.track([("t".to_owned(), [(0, 0)].into())].into());
-        for (next_offset, bytes) in [(1, 3000), (2, 5000), (3, 10)] {
+        for (next_offset, bytes) in (1..).zip(sizes) {
             printer.buffer.resize(printer.buffer.len() + bytes, b'0' + next_offset);
             printer.mark(true, ("t".into(), 0, next_offset.into()));
         }
-        let write = |printer: &mut Printer| {
-            printer.write(Duration::ZERO).unwrap();
-            (printer.written()["t"][&0], printer.is_inside_record())
-        };
-        assert_eq!(write(&mut printer), (1, false));
-        assert_eq!(write(&mut printer), (1, true));
-        assert_eq!(printer.unwritten_records(), 2);
-        printer.discard();
-        assert_eq!(write(&mut printer), (1, false), "a revoked partition does not advance");
-        assert_eq!((printer.records(), printer.is_empty(), printer.is_closed()), (2, true, false));
-        drop(printer);
-        let mut text = String::new();
-        pipe.read_to_string(&mut text).unwrap();
-        assert_eq!(text, "1".repeat(3000) + &"2".repeat(5000));
+        (printer, pipe)
+    }
+
+    #[test]
+    fn offsets_advance_only_over_records_that_have_left_the_pipe() {
+        let (mut printer, mut pipe) = piped(&[3000, 5000, 10]);
+        while printer.is_busy() {
+            printer.advance(Duration::ZERO).unwrap();
+        }
+        for (bytes, offset) in [(0, 0), (2999, 0), (1, 1), (5009, 2)] {
+            pipe.read_exact(&mut vec![0; bytes]).unwrap();
+            printer.advance(Duration::ZERO).unwrap();
+            assert_eq!(printer.delivered()["t"][&0], offset);
+        }
+        drop(pipe);
+        assert!(matches!(printer.advance(Duration::ZERO), Err(Failure::BrokenPipe)));
+        assert_eq!((printer.delivered()["t"][&0], printer.undelivered_records()), (2, 1));
+    }
+
+    #[test]
+    fn rebalance_completes_a_record_and_repeats_none_of_a_partition_that_stays() {
+        for (committed, next, delivered) in [(0, 2, 2), (1, 1, 1)] {
+            let (mut printer, mut pipe) = piped(&[3000, 5000, 10]);
+            (0..2).for_each(|_| printer.advance(Duration::ZERO).unwrap());
+            assert!(printer.is_inside_record());
+            printer.stop().unwrap();
+            let before = printer.untrack();
+            let assignment = [("t".to_owned(), [(0, Some(committed))].into())].into();
+            assert_eq!((printer.records(), printer.resume(&before, &assignment)["t"][&0]), (2, Some(next)));
+            printer.track([("t".to_owned(), [(0, committed)].into())].into());
+            let mut text = vec![0; 8000];
+            pipe.read_exact(&mut text).unwrap();
+            assert!(text == ("1".repeat(3000) + &"2".repeat(5000)).as_bytes());
+            printer.check_delivery();
+            assert_eq!((printer.delivered()["t"][&0], printer.is_delivered()), (delivered, true));
+        }
     }
 }

@@ -2,7 +2,6 @@
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -24,6 +23,7 @@ use super::bounds::{Bounds, Range};
 use super::subscription::Subscription;
 use crate::DECOMPRESSED_BYTES_MAX;
 use crate::failure::Failure;
+use crate::output::remark;
 
 /// A callback that processes a record and returns whether to continue.
 pub(super) type RecordHandler<'t> = dyn FnMut(&Consumed<'_>) -> Result<ControlFlow<()>, Failure> + 't;
@@ -70,12 +70,6 @@ impl Reader {
             subscription.report_no_match(bounds.has_stop())?;
         }
         topics.iter().try_for_each(|topic| subscription.check_partitions(topic))?;
-        for ((name, index), Range { next, .. }) in &initial {
-            if let Some(requested) = bounds.exact().filter(|requested| requested != next) {
-                let why = if requested < *next { "has been deleted" } else { "is beyond the end" };
-                print_notice(&format!("{name} [{index}]: offset {requested} {why}; starting at {next}"));
-            }
-        }
         let mut reader = Self {
             consumer: Consumer::new(isolation, Reset::Nearest),
             subscription,
@@ -91,6 +85,23 @@ impl Reader {
         };
         reader.follow(topics);
         Ok(reader)
+    }
+
+    /// Fails if a partition that `starts_there` lacks the offset that was given as a number.
+    pub(super) fn check_start(&self, starts_there: impl Fn(&TopicPartition) -> bool) -> Result<(), Failure> {
+        let Some(requested) = self.bounds.exact() else { return Ok(()) };
+        let moved = self.initial.iter().filter(|(it, range)| range.next != requested && starts_there(it));
+        for ((name, index), Range { next, stop }) in moved {
+            let why = if requested < *next { "has been deleted" } else { "is beyond the end" };
+            let text = format!("{name} [{index}]: offset {requested} {why}");
+            // With a stop position nothing is printed for an offset beyond the end, which is the exact result.
+            if !(self.bounds.allows_nearest() || requested > *next && stop.is_some()) {
+                let hint = format!("add --nearest-offset to start at {next}, or use -o beginning or -o end");
+                return Err(Failure::failed(text).hint(hint));
+            }
+            remark(&format!("{text}; starting at {next}"));
+        }
+        Ok(())
     }
 
     pub(super) fn topic_names(&self) -> Vec<String> {
@@ -249,7 +260,7 @@ impl Reader {
         match jump {
             Jump::OutOfRange { partition: (name, index), from, to } => {
                 let why = if from < to { "was deleted meanwhile" } else { "is beyond the end" };
-                print_notice(&format!("{name} [{index}]: offset {from} {why}; continuing at {to}"));
+                remark(&format!("{name} [{index}]: offset {from} {why}; continuing at {to}"));
                 if from < to {
                     let text =
                         format!("{name} [{index}]: {} offsets from {from} were deleted unread", to - from);
@@ -257,7 +268,7 @@ impl Reader {
                 }
             }
             Jump::Recreated { topic, had_unread } => {
-                print_notice(&format!("topic {topic} was deleted and created again"));
+                remark(&format!("topic {topic} was deleted and created again"));
                 if had_unread {
                     let text = format!("topic {topic} was deleted before it was read to its end");
                     self.omissions.add(OmissionReason::Deleted, text);
@@ -265,9 +276,4 @@ impl Reader {
             }
         }
     }
-}
-
-/// Prints a notice to standard error, so that it does not mix with the records.
-pub(super) fn print_notice(text: &str) {
-    let _ = writeln!(io::stderr(), "millstream: {text}");
 }

@@ -2,6 +2,7 @@
 
 use super::reader::Consumed;
 use crate::escapes::escape;
+use crate::printable::printable_bytes;
 use crate::properties::Properties;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,10 +127,19 @@ impl Template {
         Ok(())
     }
 
-    pub(crate) fn render(&self, topic: &str, consumed: &Consumed<'_>, shows_null: bool, out: &mut Vec<u8>) {
+    /// For a terminal, it escapes what comes from the record. The format's own escapes, such as colors, stay.
+    pub(crate) fn render(
+        &self,
+        topic: &str,
+        consumed: &Consumed<'_>,
+        shows_null: bool,
+        is_terminal: bool,
+        out: &mut Vec<u8>,
+    ) {
         let null: &[u8] = if shows_null { b"NULL" } else { &self.null };
         let record = consumed.record;
         for part in &self.parts {
+            let start = out.len();
             match part {
                 Part::Bytes(bytes) => out.extend_from_slice(bytes),
                 Part::Topic => out.extend_from_slice(topic.as_bytes()),
@@ -154,8 +164,17 @@ impl Template {
                 Part::PayloadLength => out.extend_from_slice(length(record.value).to_string().as_bytes()),
                 Part::PayloadLengthBinary => out.extend_from_slice(&length(record.value).to_be_bytes()),
             }
+            if is_terminal && !matches!(part, Part::Bytes(_)) {
+                escape_from(start, out);
+            }
         }
     }
+}
+
+/// Escapes the end of `out` for a terminal.
+pub(super) fn escape_from(start: usize, out: &mut Vec<u8>) {
+    let escaped = printable_bytes(&out[start..]);
+    out.splice(start.., escaped.into_bytes());
 }
 
 fn length(bytes: Option<&[u8]>) -> i32 {
@@ -201,7 +220,7 @@ mod tests {
             record: &record,
         };
         let mut out = Vec::new();
-        template.render("orders", &consumed, shows_null, &mut out);
+        template.render("orders", &consumed, shows_null, false, &mut out);
         out
     }
 

@@ -1,4 +1,4 @@
-//! The loop of `consume --share`: acquires records, writes them out, and only then accepts them.
+//! The loop of `consume --share`: acquires records, prints them, and accepts them once they are delivered.
 //!
 //! Every acquisition counts toward a record's delivery limit, after which the group drops it. So the worker
 //! acquires only what it means to print, and renews its locks while the output is blocked.
@@ -41,7 +41,7 @@ pub(super) struct Worker {
     settings: Settings,
     printer: Printer,
     interrupt: Interrupt,
-    /// The records that were passed to the printer and are not yet accepted, oldest first.
+    /// The records that the printer has or had, and that are not yet accepted, oldest first.
     unaccepted: VecDeque<(PartitionId, i64)>,
     /// Whether an acknowledgement of the records that were acquired last has failed.
     is_unconfirmed: bool,
@@ -65,7 +65,7 @@ impl Worker {
             consumer: ShareConsumer::new(queue.group.clone()),
             queue,
             settings,
-            printer: Printer::stdout(false)?,
+            printer: Printer::stdout(true)?,
             interrupt: Interrupt::watch()?,
             unaccepted: VecDeque::new(),
             is_unconfirmed: false,
@@ -176,8 +176,8 @@ impl Worker {
         self.is_unconfirmed = false;
         let printed = acquired.iter().try_for_each(|it| self.print_partition(it, decompressor));
         // The records before a failure are valid, so each step runs even if the previous one has failed.
-        let drained = self.drain();
-        let accepted = self.accept_written();
+        let drained = self.drain(|printer| !printer.is_delivered());
+        let accepted = self.accept_delivered();
         self.active_at = Instant::now();
         accepted.and(printed).and(drained)
     }
@@ -219,19 +219,22 @@ impl Worker {
         let record = &replacements.apply(consumed.record);
         self.printer.push(&self.settings.format, topic, &Consumed { record, ..*consumed });
         self.unaccepted.push_back((partition, offset));
-        if self.printer.is_full() { self.drain() } else { Ok(()) }
+        if self.printer.is_full() { self.drain(Printer::is_busy) } else { Ok(()) }
     }
 
-    /// Writes the buffered records, unless a signal comes first.
-    fn drain(&mut self) -> Result<(), Failure> {
+    /// Advances the output while it `is_pending`, unless a signal comes first.
+    fn drain(&mut self, is_pending: fn(&Printer) -> bool) -> Result<(), Failure> {
         let mut accepted_at = Instant::now();
-        while !self.printer.is_empty() {
+        while is_pending(&self.printer) {
             if self.interrupt.is_raised() {
-                return self.printer.complete_record();
+                let records = self.printer.records();
+                let stopped = self.printer.stop();
+                self.unaccepted.truncate(self.unaccepted.len() - (records - self.printer.records()) as usize);
+                return stopped;
             }
-            self.printer.write(CHECK_INTERVAL)?;
+            self.printer.advance(CHECK_INTERVAL)?;
             if accepted_at.elapsed() >= CHECK_INTERVAL {
-                self.accept_written()?;
+                self.accept_delivered()?;
                 accepted_at = Instant::now();
             }
             self.consumer.heartbeat(&mut self.client).map_err(explain)?;
@@ -243,11 +246,12 @@ impl Worker {
         Ok(())
     }
 
-    /// Accepts the records whose last byte has been written, and commits all acknowledgements.
-    fn accept_written(&mut self) -> Result<(), Failure> {
-        let written = self.unaccepted.len() - self.printer.unwritten_records();
-        if written > 0 {
-            let records = self.unaccepted.drain(..written);
+    /// Accepts the records whose last byte has been delivered, and commits all acknowledgements.
+    fn accept_delivered(&mut self) -> Result<(), Failure> {
+        self.printer.check_delivery();
+        let delivered = self.unaccepted.len() - self.printer.undelivered_records();
+        if delivered > 0 {
+            let records = self.unaccepted.drain(..delivered);
             // Order: an accepted record never comes again, so it must survive a power loss here first. After
             // a failure the records are forgotten, because a second fsync may succeed without storing them.
             self.printer.sync()?;

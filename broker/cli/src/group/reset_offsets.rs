@@ -53,6 +53,9 @@ pub(crate) struct Arguments {
     partitions: Vec<i32>,
     #[command(flatten)]
     target: Target,
+    /// Commit a log's end in place of an offset beyond it
+    #[arg(long)]
+    nearest_offset: bool,
     /// Commit the new offsets
     #[arg(long)]
     execute: bool,
@@ -338,10 +341,7 @@ fn plan(
         if let Some(index) = indexes.iter().find(|index| needs_source && !source.contains_key(*index)) {
             return Err(missing(&format_partition(&name, *index)));
         }
-        after.insert(
-            name,
-            resolve(client, &topic, &indexes, position, &source, arguments.target.may_be_date())?,
-        );
+        after.insert(name, resolve(client, &topic, &indexes, position, &source, arguments)?);
     }
     Ok(after)
 }
@@ -353,7 +353,7 @@ fn resolve(
     indexes: &[i32],
     position: &Position,
     source: &TopicOffsets,
-    may_be_date: bool,
+    arguments: &Arguments,
 ) -> Result<TopicOffsets, Failure> {
     let ranges = ranges(client, topic, indexes)?;
     let mut offsets = TopicOffsets::new();
@@ -365,11 +365,23 @@ fn resolve(
             let text = format!("{wanted} is far beyond the end of {partition}, and looks like a time");
             return Err(Failure::failed(text).hint(format!("use --to @{wanted}, or --to end")));
         }
-        if may_be_date && wanted > log.end {
+        if arguments.target.may_be_date() && wanted > log.end {
             let partition = format_partition(&topic.name, index);
             let text = format!("{wanted} is beyond the end of {partition}, and looks like a date");
             return Err(Failure::failed(text)
                 .hint(format!("write a date as 2026-12-01, or use --to-offset {wanted}")));
+        }
+        // An offset of another partition or cluster would skip every record. An empty log has none to skip.
+        let is_named = matches!(position, Position::At(_) | Position::Listed(_));
+        if is_named
+            && wanted > log.end
+            && log.end > log.start
+            && arguments.executes()
+            && !arguments.nearest_offset
+        {
+            let partition = format_partition(&topic.name, index);
+            let text = format!("offset {wanted} is beyond the end of {partition}, which is {}", log.end);
+            return Err(Failure::failed(text).hint("add --nearest-offset to skip all of its records"));
         }
         let offset = if *position == Position::Current { wanted } else { wanted.clamp(log.start, log.end) };
         if offset != wanted && !matches!(position, Position::BeforeEnd(_)) {

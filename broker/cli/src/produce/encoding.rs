@@ -1,15 +1,12 @@
 //! Encodes keys and values from JSON by the registered schemas that the flags choose.
 
-use std::cell::Cell;
-
 use client::Client;
 use client::schemas::{Codec, Encoder, SchemaChoice, Version};
 use schema::framing::Part;
-use schema::{Ambiguity, Cancellation, Notation};
+use schema::{Cancellation, Notation};
 
 use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
-use crate::output::remark;
 use crate::subjects::subject_and_version;
 
 #[derive(clap::Args)]
@@ -29,7 +26,7 @@ pub(super) struct SchemaOptions {
     #[arg(long, value_name = "NAME", requires = "key_schema")]
     key_message_type: Option<String>,
     /// The JSON is as `consume --readable` and the console show it, so the Avro decimal "12.50" is 12.50. By
-    /// default, each key and payload may be readable or standard
+    /// default, each key and payload may be readable or standard, and such a decimal in quotes is refused
     #[arg(long, requires = "schemas")]
     readable: bool,
     /// The JSON is as `consume --decode` prints it, so the string of an Avro decimal holds its bytes
@@ -45,12 +42,7 @@ struct Selector {
 }
 
 impl SchemaOptions {
-    pub(super) fn encoders(
-        &self,
-        client: &mut Client,
-        topic: &str,
-        is_interactive: bool,
-    ) -> Result<Encoders, Failure> {
+    pub(super) fn encoders(&self, client: &mut Client, topic: &str) -> Result<Encoders, Failure> {
         let mut encoders = Vec::new();
         for (part, selector, message) in [
             (Part::Key, &self.key_schema, &self.key_message_type),
@@ -67,7 +59,7 @@ impl SchemaOptions {
         }
         let notation =
             self.readable.then_some(Notation::Readable).or(self.standard_json.then_some(Notation::Standard));
-        Ok(Encoders { parts: encoders, notation, is_interactive, has_warned: Cell::new(false) })
+        Ok(Encoders { parts: encoders, notation })
     }
 }
 
@@ -75,8 +67,6 @@ impl SchemaOptions {
 pub(super) struct Encoders {
     parts: Vec<(Part, Encoder)>,
     notation: Option<Notation>,
-    is_interactive: bool,
-    has_warned: Cell<bool>,
 }
 
 impl Encoders {
@@ -94,25 +84,12 @@ impl Encoders {
                 .encode_as(self.notation, json, &Cancellation::never())
                 .map_err(|why| format!("the {name} does not match schema {id}: {why}"))?;
             if let Some(ambiguity) = ambiguity {
-                self.check_ambiguity(name, &ambiguity)?;
+                let advice = ambiguity.advice("use --readable", "use --standard-json");
+                return Err(format!("in the {name}, {ambiguity}; {advice}"));
             }
             *bytes = encoded;
             // Readers would prefer the header of a copied record to the new prefix.
             record.headers.retain(|(name, _)| name != part.header_name().as_bytes());
-        }
-        Ok(())
-    }
-
-    /// Scripts pipe standard JSON without naming it, so what is common there keeps its meaning.
-    fn check_ambiguity(&self, part: &str, ambiguity: &Ambiguity) -> Result<(), String> {
-        let advice = ambiguity.advice("use --readable", "use --standard-json");
-        if self.is_interactive || ambiguity.is_amount() {
-            return Err(format!("in the {part}, {ambiguity}; {advice}"));
-        }
-        if !self.has_warned.replace(true) {
-            remark(&format!(
-                "warning: {ambiguity}. It is sent as the second, as are others like it; {advice}"
-            ));
         }
         Ok(())
     }

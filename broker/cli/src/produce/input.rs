@@ -2,7 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read plain files")]
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, ErrorKind, IsTerminal};
+use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -156,10 +156,6 @@ impl Input {
 
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
-    }
-
-    pub(super) fn is_terminal(&self) -> bool {
-        self.reader.get_ref().is_terminal()
     }
 
     pub(super) fn name(&self) -> &str {

@@ -7,8 +7,9 @@ use crate::envelope::ProducerRecord;
 pub(super) struct LineFormat {
     pub(super) is_json: bool,
     pub(super) key_delimiter: Option<Vec<u8>>,
-    /// Whether a line without the delimiter is an error, as in Kafka's console producer.
-    pub(super) needs_delimiter: bool,
+    /// Whether a line may lack the delimiter although there is no `key` for it.
+    pub(super) allows_keyless: bool,
+    pub(super) allows_old_timestamps: bool,
     /// The key for records that have none.
     pub(super) key: Option<Vec<u8>>,
     /// Appended after the record's own headers.
@@ -30,12 +31,23 @@ impl LineFormat {
 
     /// Parses `line`, which must not include its line ending.
     pub(super) fn record(&self, line: &[u8]) -> Result<ProducerRecord, String> {
-        let mut record = if self.is_json { ProducerRecord::from_json(line)? } else { self.split(line)? };
+        let mut record = if self.is_json { self.parse_json(line)? } else { self.split(line)? };
         record.key = record.key.or_else(|| self.key.clone());
         record.partition = self.partition.or(record.partition.filter(|_| !self.ignores_partitions));
         record.is_copy &= self.partition.is_none();
         record.headers.extend_from_slice(&self.headers);
         self.encoders.encode(&mut record)?;
+        Ok(record)
+    }
+
+    fn parse_json(&self, line: &[u8]) -> Result<ProducerRecord, String> {
+        let record = ProducerRecord::from_json(line)?;
+        // rpk omits a null value.
+        if record.omits_payload && !record.is_copy && !self.is_empty_null {
+            return Err(
+                r#"there is no payload; for a tombstone, write "payload": null or add --null"#.to_owned()
+            );
+        }
         Ok(record)
     }
 
@@ -47,8 +59,10 @@ impl LineFormat {
 
     fn split(&self, line: &[u8]) -> Result<ProducerRecord, String> {
         let found = self.key_and_payload(line);
-        if found.is_none() && self.needs_delimiter {
-            return Err("there is no key separator; to send such lines without a key, add --property ignore.error=true".to_owned());
+        if found.is_none() && self.key_delimiter.is_some() && self.key.is_none() && !self.allows_keyless {
+            return Err(
+                "there is no key delimiter; to send such lines without a key, add --allow-keyless".to_owned()
+            );
         }
         let (key, payload) = found.map_or((None, line), |(key, payload)| (Some(key), payload));
         let or_null = |bytes: &[u8]| (!(self.is_empty_null && bytes.is_empty())).then(|| bytes.to_vec());
@@ -70,7 +84,7 @@ mod tests {
 
     #[test]
     fn key_ends_at_the_first_delimiter() {
-        let format = LineFormat { key_delimiter: bytes("::"), ..LineFormat::default() };
+        let format = LineFormat { key_delimiter: bytes("::"), allows_keyless: true, ..LineFormat::default() };
         let is = |line: &str, key: Option<&str>, payload: &str| {
             let record = format.record(line.as_bytes()).unwrap();
             assert_eq!((record.key, record.payload), (key.and_then(bytes), bytes(payload)), "{line}");
@@ -104,7 +118,7 @@ mod tests {
         assert_eq!(record.key, bytes("fallback"));
         assert_eq!(record.headers, [(b"a".to_vec(), bytes("1")), (b"from".to_vec(), bytes("here"))]);
         assert_eq!(record.partition, Some(2));
-        assert_eq!(format.record(br#"{"key":"own"}"#).unwrap().key, bytes("own"));
+        assert_eq!(format.record(br#"{"key":"own","payload":null}"#).unwrap().key, bytes("own"));
         assert!(format.record(b"hello").is_err());
     }
 }

@@ -1,7 +1,6 @@
 //! The loop of `produce`: reads lines, makes a record of each, and sends them in batches.
 
 use std::mem;
-use std::sync::Once;
 use std::time::Duration;
 
 use super::input::{Input, Next};
@@ -9,10 +8,8 @@ use super::line_format::LineFormat;
 use super::partitioner::Partitioner;
 use super::receipt::Position;
 use super::sender::Sender;
-use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
 use crate::interrupt::CHECK_INTERVAL;
-use crate::output::remark;
 use crate::progress::Progress;
 
 /// Progress is reported in steps, since a report costs about as much as a short record.
@@ -61,7 +58,9 @@ pub(super) fn send_lines(
             let record = format.record(line);
             let failure = |why: String| Failure::failed(format!("{}: {why}", input.location()));
             let record = record.map_err(failure)?;
-            warn_of_surprises(&record, format, sender.limits.oldest_kept_ms, input);
+            if !format.allows_old_timestamps {
+                sender.limits.check_timestamp(&record).map_err(failure)?;
+            }
             let partition =
                 partitioner.partition_of(sender.topic(), &record).map_err(|why| match format.partition {
                     Some(_) => Failure::failed(why),
@@ -74,24 +73,4 @@ pub(super) fn send_lines(
         }
         next.line += 1;
     }
-}
-
-/// Warns once of each kind of record that is valid, but probably not what the user meant.
-fn warn_of_surprises(record: &ProducerRecord, format: &LineFormat, oldest_kept_ms: i64, input: &Input) {
-    static WARNINGS: [Once; 3] = [const { Once::new() }; 3];
-    let (kind, why) = match record.timestamp {
-        Some(1_000_000_000..10_000_000_000) if !record.is_copy => {
-            (0, "ts is in milliseconds, so this record is dated January 1970; multiply seconds by 1000")
-        }
-        Some(timestamp) if (0..oldest_kept_ms).contains(&timestamp) => (
-            1,
-            "this record is older than the topic's retention, which may delete it within minutes; raise the \
-             topic's retention.ms, and then check that the records are still there",
-        ),
-        _ if record.key.is_none() && format.key_delimiter.is_some() && !format.is_empty_null => {
-            (2, "this line has no key delimiter, so it is sent without a key, as are any others like it")
-        }
-        _ => return,
-    };
-    WARNINGS[kind].call_once(|| remark(&format!("warning: {}: {why}", input.location())));
 }

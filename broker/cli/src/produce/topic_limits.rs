@@ -4,12 +4,15 @@ use client::Client;
 use client::admin::transactions::now_ms;
 use client::admin::{Resource, ResourceKind};
 
+use crate::envelope::ProducerRecord;
+
 pub(super) struct TopicLimits {
     pub(super) batch_bytes: usize,
     /// A compacted topic rejects records without a key.
     pub(super) needs_keys: bool,
-    /// Retention deletes records with an earlier timestamp as soon as it next runs.
-    pub(super) oldest_kept_ms: i64,
+    /// Retention deletes older records as soon as it next runs. `None` if their timestamps do not matter.
+    retention_ms: Option<i64>,
+    is_assumed: bool,
 }
 
 const DEFAULT_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
@@ -32,7 +35,25 @@ impl TopicLimits {
         Self {
             batch_bytes: batch_bytes.and_then(|it| it.parse().ok()).unwrap_or(usize::MAX),
             needs_keys: policy.is_some_and(|it| it.contains("compact")),
-            oldest_kept_ms: if expires { now_ms().saturating_sub(retention_ms) } else { 0 },
+            retention_ms: expires.then_some(retention_ms),
+            is_assumed: settings.is_empty(),
         }
+    }
+
+    /// Fails for a record that would be acknowledged and then deleted, or that has the wrong date.
+    pub(super) fn check_timestamp(&self, record: &ProducerRecord) -> Result<(), String> {
+        let Some(timestamp) = record.timestamp else { return Ok(()) };
+        let why = if (1_000_000_000..10_000_000_000).contains(&timestamp) && !record.is_copy {
+            "ts is in milliseconds, so this record is dated 1970; multiply seconds by 1000"
+        } else if self.retention_ms.is_none_or(|it| timestamp >= now_ms().saturating_sub(it)) {
+            return Ok(());
+        } else if self.is_assumed {
+            "this record is older than the default retention of 7 days, and the topic's cannot be read; \
+             obtain DESCRIBE_CONFIGS on the topic"
+        } else {
+            "this record is older than the topic's retention, which would delete it; raise the topic's \
+             retention.ms"
+        };
+        Err(format!("{why}, or add --allow-old-timestamps"))
     }
 }

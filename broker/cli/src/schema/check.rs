@@ -6,7 +6,7 @@ use serde_json::json;
 use super::candidate::Candidate;
 use crate::brokers::Brokers;
 use crate::failure::Failure;
-use crate::output::{JSON_VERSION, Output, remark};
+use crate::output::{JSON_VERSION, Output};
 use crate::subjects;
 
 #[derive(clap::Args)]
@@ -21,6 +21,9 @@ pub(crate) struct Arguments {
     /// Compare with this version, instead of those that the compatibility level covers
     #[arg(long, value_name = "VERSION", value_parser = subjects::version)]
     against: Option<Version>,
+    /// Succeed if the subject has no versions to compare with
+    #[arg(long)]
+    allow_new_subject: bool,
     #[command(flatten)]
     brokers: Brokers,
     /// Print JSON
@@ -28,16 +31,20 @@ pub(crate) struct Arguments {
     json: bool,
 }
 
-pub(crate) fn run(Arguments { candidate, against, brokers, json }: &Arguments) -> Result<(), Failure> {
+pub(crate) fn run(
+    Arguments { candidate, against, allow_new_subject, brokers, json }: &Arguments,
+) -> Result<(), Failure> {
     let (subject, schema) = (&candidate.subject, candidate.read()?);
     let mut client = brokers.connect()?;
     let reasons = candidate.incompatibilities(&mut client, &schema, *against)?;
     // A mistyped subject would pass without notice.
-    if client
-        .subject_versions(subject, false)
-        .is_err_and(|it| it.code() == Some(RegistryError::SUBJECT_NOT_FOUND))
+    if !allow_new_subject
+        && client
+            .subject_versions(subject, false)
+            .is_err_and(|it| it.code() == Some(RegistryError::SUBJECT_NOT_FOUND))
     {
-        remark(&format!("{subject} has no versions to compare with"));
+        let failure = Failure::failed(format!("{subject} has no versions to compare with"));
+        return Err(failure.hint("correct the subject, or add --allow-new-subject"));
     }
     let mut output = Output::report();
     if *json {

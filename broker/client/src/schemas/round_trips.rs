@@ -75,7 +75,7 @@ fn parse(format: Format, text: &str) -> Schema {
 fn produce(schema: &Schema, notation: Option<Notation>, json: &str) -> Result<Vec<u8>, PayloadError> {
     let mut payload = Vec::new();
     let ambiguity = schema.encode_as(notation, &[], json, &mut payload, &Cancellation::never())?;
-    assert!(ambiguity.is_none_or(|it| !it.is_amount()), "a pipe would refuse {json}");
+    assert!(ambiguity.is_none(), "a pipe would refuse {json}");
     Ok(payload)
 }
 

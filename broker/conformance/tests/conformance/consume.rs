@@ -1,5 +1,6 @@
 //! `millstream consume` in a group beside librdkafka.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read};
 use std::thread;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use test_support::polling::wait_until;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Records of 100 bytes, several times as many as a pipe holds.
 const RECORDS: usize = 4000;
+const PIPE_RECORDS: usize = (64 << 10) / 100;
 
 #[test]
 fn partitions_are_shared_while_the_output_is_blocked() {
@@ -37,7 +39,10 @@ fn partitions_are_shared_while_the_output_is_blocked() {
 
 fn check_sharing(broker: &Server, client: &mut Client, protocol: &str) {
     let mut process = broker.spawn_command(&["consume", "shared", "--group", protocol]);
-    wait_until(TIMEOUT, "the pipe is full", || committed(client, protocol) > 0);
+    let mut output = process.stdout.take().unwrap();
+    let mut first = [0; 100];
+    output.read_exact(&mut first).unwrap();
+    wait_until(TIMEOUT, "the first record is committed", || committed(client, protocol) == 1);
     let other: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", broker.bootstrap())
         .set("group.id", protocol)
@@ -57,15 +62,24 @@ fn check_sharing(broker: &Server, client: &mut Client, protocol: &str) {
         }
         finished == 2
     });
-    let taken = received.len();
-    let mut output = BufReader::new(process.stdout.take().unwrap());
-    received.extend(output.by_ref().lines().take(RECORDS - taken).map(|line| number(&line.unwrap())));
+    let mut printed = BTreeSet::from([number(str::from_utf8(&first[..99]).unwrap())]);
+    let (taken, mut twice) = (BTreeSet::from_iter(received), 0);
+    let mut lines = BufReader::new(output).lines();
+    while printed.len() + taken.len() - twice < RECORDS {
+        let number = number(&lines.next().unwrap().unwrap());
+        assert!(printed.insert(number), "{protocol}: no record is printed twice");
+        if taken.contains(&number) {
+            assert!(
+                printed.len() <= 1 + PIPE_RECORDS,
+                "{protocol}: only what the pipe held reaches both members"
+            );
+            twice += 1;
+        }
+    }
     kill_process(Pid::from_child(&process), Signal::INT).unwrap();
     assert_eq!(process.wait().unwrap().code(), Some(0));
-    assert_eq!(output.lines().count(), 0, "{protocol}: no record is printed twice");
-    received.sort_unstable();
-    assert!(received.into_iter().eq(0..RECORDS), "{protocol}: each record reaches exactly one member");
-    assert_eq!(committed(client, protocol), RECORDS - taken, "{protocol}");
+    assert_eq!(lines.count(), 0, "{protocol}: no record is printed twice");
+    assert_eq!(committed(client, protocol), RECORDS - taken.len(), "{protocol}");
     assert_eq!(client.group(protocol).unwrap().unwrap().members.len(), 1, "{protocol}");
 }
 

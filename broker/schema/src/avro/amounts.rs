@@ -9,9 +9,9 @@ use std::ptr;
 use super::decimal::Numeral;
 use crate::json_text::{Item, Json, Quoted};
 
-/// Whether a text has digits around a point or a comma, and otherwise only what accompanies an amount.
+/// Whether a text has digits, and otherwise only what accompanies an amount.
 pub(super) fn is_amount(text: &str) -> bool {
-    if !text.as_bytes().windows(3).any(|it| matches!(it, [b'0'..=b'9', b'.' | b',', b'0'..=b'9'])) {
+    if !text.contains(|it: char| it.is_ascii_digit()) {
         return false;
     }
     let is_symbol = |it: char| it.is_ascii_digit() || it.is_ascii_whitespace() || SYMBOLS.contains(it);

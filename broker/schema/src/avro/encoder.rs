@@ -72,7 +72,7 @@ struct Findings {
     values: usize,
     /// A key that is a label only in the readable notation.
     marked_label: Option<String>,
-    /// The first that is an amount, or else the first.
+    /// The first one.
     ambiguity: Option<Ambiguity>,
 }
 
@@ -222,14 +222,13 @@ impl Encoder<'_> {
 
 impl Findings {
     fn note_decimal(&mut self, logical: Logical, text: &str) {
-        let is_amount = amounts::is_amount(text);
-        let is_numeral = Numeral::parse(text).is_some();
-        if (is_amount || is_numeral)
-            && self.ambiguity.as_ref().is_none_or(|known| is_amount && !known.is_amount)
+        if self.ambiguity.is_none()
+            && amounts::is_amount(text)
             && let Some(bytes) = scalar::latin1(text)
             && let Some(standard_value) = readable::print_bytes(logical, &bytes)
         {
-            self.ambiguity = Some(Ambiguity { text: text.to_owned(), standard_value, is_amount, is_numeral });
+            let is_numeral = Numeral::parse(text).is_some();
+            self.ambiguity = Some(Ambiguity { text: text.to_owned(), standard_value, is_numeral });
         }
     }
 }

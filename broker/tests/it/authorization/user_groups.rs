@@ -62,7 +62,7 @@ impl Setup {
         let setup = Self { broker: launch(&directory, &settings), address, key };
         setup.run("topic create payments");
         setup.run("acl add --allow-principal Group:ops --topic * --group *");
-        setup.run("acl add --deny-principal Group:guests --topic pay --resource-pattern-type prefixed");
+        setup.run("acl add --deny-principal Group:guests --topic pay --resource-pattern-type prefixed --allow-unmatched-groups");
         setup
     }
 
@@ -119,9 +119,11 @@ fn the_commands_and_the_session_show_whether_groups_are_read() {
             "acl add --deny-principal Group:guests --topic a",
             "acl test --principal User:alice --member-of ops --operation read --topic a",
         ] {
-            let outcome = setup.broker.run(&command.split(' ').collect::<Vec<_>>(), b"");
-            assert_eq!(outcome.code, 0, "{outcome:?}");
+            let run = |line: &str| setup.broker.run(&line.split(' ').collect::<Vec<_>>(), b"");
+            let outcome = run(command);
+            assert_eq!(outcome.code, i32::from(groups.is_null()), "{outcome:?}");
             assert_eq!(outcome.err.contains("match nobody"), groups.is_null(), "{name}: {outcome:?}");
+            assert_eq!(run(&format!("{command} --allow-unmatched-groups")).code, 0);
         }
         let authorization = format!("Bearer {}", setup.token(&["ops", "a,b"]));
         let http = Http::at(&mut setup.broker, "console").with("Authorization", &authorization);

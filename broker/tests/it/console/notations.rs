@@ -1,9 +1,5 @@
 //! How `/v1` and `produce` choose the notation of typed records.
 
-use std::fs::File;
-use std::io::Write;
-
-use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::json;
 use test_broker::commands::fails;
 use test_broker::http::Http;
@@ -13,7 +9,16 @@ use super::calls::writable;
 
 const AMOUNT: &str = r#"{"type": "record", "name": "Amount", "fields": [
     {"name": "n", "type": {"type": "bytes", "logicalType": "decimal", "precision": 18, "scale": 2}}]}"#;
-const TYPED_AMOUNTS: [&str; 4] = [r#""12.50""#, r#""12,50""#, r#""S/ 12.50""#, r#""\u00a312.50 ""#];
+const TYPED_AMOUNTS: [&str; 8] = [
+    r#""1200""#,
+    r#""-5""#,
+    r#"".5""#,
+    r#""$1200""#,
+    r#""12.50""#,
+    r#""12,50""#,
+    r#""S/ 12.50""#,
+    r#""\u00a312.50 ""#,
+];
 const MESSAGES: &str = "/v1/topics/t/messages";
 
 fn start(name: &str, schema: &str) -> (Server, Http) {
@@ -42,21 +47,14 @@ fn the_api_refuses_a_decimal_with_two_meanings() {
         api.fails("POST", MESSAGES, &body(amount, None), 400, "to false for the second");
     }
     api.fails("POST", MESSAGES, &body("12.50", Some(false)), 400, "expected bytes");
-    for (amount, readable, warns) in [
-        ("12.50", None, false),
-        (r#""12.50""#, Some(true), false),
-        (r#""12.50""#, Some(false), false),
-        (r#""1""#, None, true),
-        (r#""-5""#, None, true),
-        (r#"".5""#, None, true),
-    ] {
-        assert_eq!(api.ok("POST", MESSAGES, &body(amount, readable))["warning"].is_string(), warns);
+    for (amount, readable) in [("12.50", None), (r#""12.50""#, Some(true)), (r#""12.50""#, Some(false))] {
+        api.ok("POST", MESSAGES, &body(amount, readable));
     }
-    assert_eq!(amounts(&broker), ["12.50", "12.50", "2112952865.76", "0.49", "115.73", "118.29"]);
+    assert_eq!(amounts(&broker), ["12.50", "12.50", "2112952865.76"]);
 }
 
 #[test]
-fn produce_keeps_the_standard_meaning_only_for_what_a_program_may_have_piped() {
+fn produce_refuses_a_decimal_with_two_meanings() {
     let (broker, _) = start("notation-command", AMOUNT);
     let produce = |flags: &[&str], input: &str| {
         broker.run(&[&["produce", "t", "--schema", "latest"], flags].concat(), input.as_bytes())
@@ -66,24 +64,18 @@ fn produce_keeps_the_standard_meaning_only_for_what_a_program_may_have_piped() {
         fails(&produce(&[], &format!(r#"{{"n":{amount}}}"#)), 1, "--standard-json");
     }
 
-    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
-    grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
-    let terminal = ptsname(&master, Vec::new()).unwrap().into_string().unwrap();
-    let mut keyboard = File::from(master);
-    keyboard.write_all(b"{\"n\":\"1\"}\n\x04").unwrap();
-    fails(&produce(&["--file", &terminal], ""), 1, "--readable");
-
-    for (flags, input, warnings) in [
-        (&[][..], r#"{"n":12.50}"#, 0),
-        (&[], "{\"n\":\"-5\"}\n{\"n\": \"1\"}", 1),
-        (&[], "{\"n\": \".5\"}\n{\"n\":\"\\u0031.5\"}", 1),
-        (&["--readable"], r#"{"n":"-5"}"#, 0),
-        (&["--standard-json"], r#"{"n": "-5"}"#, 0),
+    for (flags, input) in [
+        (&[][..], r#"{"n":12.50}"#),
+        (&["--readable"], r#"{"n":"-5"}"#),
+        (&["--standard-json"], r#"{"n": "-5"}"#),
+        (&[], r#"{"n":0.49}"#),
     ] {
         let outcome = produce(flags, input);
-        assert_eq!((outcome.code, outcome.err.matches("warning").count()), (0, warnings), "{outcome:?}");
+        assert_eq!((outcome.code, outcome.err.as_str()), (0, ""));
     }
-    assert_eq!(amounts(&broker), ["12.50", "115.73", "0.49", "118.29", "32230.93", "-5.00", "115.73"]);
+    let copied = produce(&[], &broker.stdout_of(&["consume", "t", "-e", "--decode"], ""));
+    assert_eq!((copied.code, copied.err.as_str()), (0, ""));
+    assert_eq!(amounts(&broker), ["12.50", "-5.00", "115.73", "0.49"].repeat(2));
 }
 
 #[test]

@@ -41,13 +41,14 @@ fn filters_take_declared_names_and_shown_times_and_report_absent_fields() {
         let page = api.json(&format!("/v1/topics/orders/messages?filter={}", escape(filter)));
         json!([run.code, run.out, run.err, items(&page, "offset"), page["filter_fields"]])
     };
-    let warning = "millstream: warning: no record read so far has the filter's field value.id\n";
+    let error = "millstream: incomplete: no record has the filter's field value.id; correct it, or add \
+                 --allow-absent-fields\n";
     assert_eq!(
         ["value.order_id == 'A1'", "value.at == '2026-01-02 09:30'", "value.id == 'A1'"].map(outcome),
         [
             json!([0, "0", "", [0], {"value.order_id": true}]),
             json!([0, "0", "", [0], {"value.at": true}]),
-            json!([0, "", warning, [], {"value.id": false}]),
+            json!([1, "", error, [], {"value.id": false}]),
         ]
     );
     let since = ["consume", "orders", "-e", "-f", "%o", "--filter", "timestamp > '2020-01-02 09:00'"];

@@ -10,32 +10,43 @@ use client::admin::Partition;
 use client::admin::cluster::{LogEnd, TopicPartition};
 use client::error::ClientError;
 
-use crate::cluster::{format_partition, note};
-use crate::output::count;
-
 /// The assignments of the partitions whose first running replica is not the best, with and without the best
 /// in front.
 #[derive(Default)]
 pub(super) struct Reordering {
     temporary: Assignments,
     original: Assignments,
+    /// The partitions whose election may pass over a more complete log, with the reason.
+    doubts: BTreeMap<TopicPartition, String>,
 }
 
 type Assignments = BTreeMap<TopicPartition, Option<Vec<i32>>>;
 
 impl Reordering {
-    /// Compares the replicas of the leaderless partitions, and warns of those that it has to leave out.
+    /// Compares the replicas of the leaderless partitions.
     pub(super) fn plan(client: &mut Client, partitions: &[(String, Partition)]) -> Self {
-        let leaderless = || partitions.iter().filter(|(_, it)| it.leader.is_none());
+        let leaderless = Vec::from_iter(partitions.iter().filter(|(_, it)| it.leader.is_none()));
         let mut hosted: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-        for (topic, it) in leaderless() {
+        for (topic, it) in &leaderless {
             running(it).for_each(|id| hosted.entry(id).or_default().push((topic.clone(), it.index)));
         }
-        let ends: BTreeMap<_, _> = hosted.iter().map(|(id, it)| (*id, log_ends(client, *id, it))).collect();
+        let mut log_ends =
+            |id, hosted| client.retry(|client| client.log_ends(id, hosted)).unwrap_or_default();
+        Self::of(&leaderless, &hosted.iter().map(|(id, it)| (*id, log_ends(*id, it))).collect())
+    }
+
+    fn of(
+        leaderless: &[&(String, Partition)],
+        ends: &BTreeMap<i32, BTreeMap<TopicPartition, LogEnd>>,
+    ) -> Self {
         let mut plan = Self::default();
-        for (topic, it) in leaderless() {
+        for (topic, it) in leaderless {
             let key = (topic.clone(), it.index);
             let logs: Vec<_> = running(it).filter_map(|id| Some((id, *ends[&id].get(&key)?))).collect();
+            let silent = running(it).find(|id| !ends[id].contains_key(&key));
+            if let Some(id) = silent.filter(|_| running(it).count() > 1) {
+                plan.doubts.insert(key.clone(), format!("broker {id} did not report the end of its log"));
+            }
             if let Some(best) = best(&logs, it.leader_epoch).filter(|id| running(it).next() != Some(*id)) {
                 let others = it.replicas.iter().copied().filter(|id| *id != best);
                 plan.temporary.insert(key.clone(), Some(std::iter::once(best).chain(others).collect()));
@@ -53,16 +64,17 @@ impl Reordering {
         let moving = client.retry(Client::reassignments)?;
         for key in moving.keys().filter(|key| self.temporary.remove(*key).is_some()) {
             self.original.remove(key);
-            let name = format_partition(key);
-            note(format_args!(
-                "warning: {name} is being reassigned, so its first running replica is elected"
-            ));
+            self.doubts.insert(key.clone(), "it is being reassigned".to_owned());
         }
         for (key, error) in client.reassign(&self.temporary)? {
             self.original.remove(&key);
-            note(format_args!("warning: {error}; its first running replica is elected"));
+            self.doubts.insert(key, error.to_string());
         }
         Ok(())
+    }
+
+    pub(super) fn doubt(&self, partition: &TopicPartition) -> Option<&String> {
+        self.doubts.get(partition)
     }
 
     pub(super) fn revert(&self, client: &mut Client) -> Vec<ClientError> {
@@ -80,15 +92,6 @@ fn running(partition: &Partition) -> impl Iterator<Item = i32> {
     partition.replicas.iter().copied().filter(|id| !partition.offline.contains(id))
 }
 
-fn log_ends(client: &mut Client, broker: i32, hosted: &[TopicPartition]) -> BTreeMap<TopicPartition, LogEnd> {
-    let ends = client.retry(|client| client.log_ends(broker, hosted)).unwrap_or_default();
-    if ends.len() < hosted.len() {
-        let logs = count((hosted.len() - ends.len()) as u64, "log");
-        note(format_args!("warning: broker {broker} did not report the end of {logs}, which may be longer"));
-    }
-    ends
-}
-
 /// The latest epoch wins, because a former leader's longer log ends with records that were never committed.
 /// Apache Kafka reports the partition's current epoch instead of its log's, which leaves only the length.
 fn best(logs: &[(i32, LogEnd)], current_epoch: i32) -> Option<i32> {
@@ -101,6 +104,26 @@ fn best(logs: &[(i32, LogEnd)], current_epoch: i32) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_silent_replica_is_a_doubt_only_if_there_is_a_choice() {
+        let key = ("t".to_owned(), 0);
+        let has_doubt = |offline: &[i32], reporting: &[i32]| {
+            let partition = Partition {
+                index: 0,
+                leader: None,
+                leader_epoch: 9,
+                replicas: vec![1, 2],
+                isr: Vec::new(),
+                offline: offline.to_vec(),
+            };
+            let end = |id| reporting.contains(&id).then(|| (key.clone(), LogEnd { epoch: 3, offset: 5 }));
+            let ends = [1, 2].map(|id| (id, BTreeMap::from_iter(end(id))));
+            Reordering::of(&[&(key.0.clone(), partition)], &ends.into()).doubt(&key).is_some()
+        };
+        assert!(has_doubt(&[], &[1]));
+        assert!(!has_doubt(&[], &[1, 2]) && !has_doubt(&[2], &[1]) && !has_doubt(&[2], &[]));
+    }
 
     #[test]
     fn latest_epoch_wins_and_then_the_longest_log() {

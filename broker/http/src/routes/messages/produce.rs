@@ -13,7 +13,7 @@ use cluster::access::Operation;
 use protocol::error_code::ErrorCode;
 use protocol::messages::ProduceResponse;
 use protocol::records::record::Header;
-use schema::{Ambiguity, Cancellation, Notation};
+use schema::{Cancellation, Notation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,7 @@ pub(super) struct Produce {
     /// With this, `value` is JSON text, which is encoded by the schema.
     value_schema: Option<ChosenSchema>,
     /// Whether the JSON for a schema is in the readable notation or in the standard one. By default it may be
-    /// in either, and an Avro decimal such as `"12.50"`, which has two meanings, is refused.
+    /// in either, and an Avro decimal such as `"1200"`, which has two meanings, is refused.
     readable: Option<bool>,
     #[serde(default)]
     headers: Vec<ProducedHeader>,
@@ -73,9 +73,6 @@ pub(super) struct Produced {
     partition: i32,
     offset: i64,
     timestamp_ms: i64,
-    /// Present if `readable` was absent, and a string such as `"12"` was taken as an Avro decimal's bytes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<String>,
 }
 
 pub(super) fn produce(caller: &mut Caller<'_>, params: Produce) -> Result<Produced, ApiError> {
@@ -90,17 +87,12 @@ pub(super) fn produce(caller: &mut Caller<'_>, params: Produce) -> Result<Produc
     }
     let (topic, operations) = find_topic(caller.client, &params.topic)?;
     let notation = params.readable.map(|it| if it { Notation::Readable } else { Notation::Standard });
-    let mut warning = None;
     let mut bytes = |part, text: Option<String>, encoding: Encoding, schema: Option<ChosenSchema>| {
         let Some(text) = text else { return Ok(None) };
         match (schema, encoding) {
             (None, _) => encoding.decode(part, text).map(Some),
             (Some(schema), Encoding::Text) => {
-                let (bytes, ambiguity) = schema.encode(caller.client, &topic.name, part, &text, notation)?;
-                if let Some(ambiguity) = ambiguity {
-                    warning = Some(warn_or_refuse(part, &ambiguity)?);
-                }
-                Ok(Some(bytes))
+                schema.encode(caller.client, &topic.name, part, &text, notation).map(Some)
             }
             _ => Err(ApiError::bad_request(format!("`{part}_schema` excludes `{part}_encoding`"))),
         }
@@ -110,7 +102,7 @@ pub(super) fn produce(caller: &mut Caller<'_>, params: Produce) -> Result<Produc
     let headers: Vec<Header<'_>> =
         headers.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() }).collect();
     let record = NewRecord { timestamp_ms, key: key.as_deref(), value: value.as_deref(), headers: &headers };
-    Ok(Produced { warning, ..send(caller.client, (topic, operations), params.partition, &record)? })
+    send(caller.client, (topic, operations), params.partition, &record)
 }
 
 pub(super) fn send(
@@ -140,7 +132,7 @@ pub(super) fn send(
     producer.flush(client);
     let appended = producer.next_outcome().expect("a flushed record has an outcome").map_err(api_error)?;
     let timestamp_ms = appended.log_append_time_ms.unwrap_or(record.timestamp_ms);
-    Ok(Produced { partition: appended.partition, offset: appended.offset, timestamp_ms, warning: None })
+    Ok(Produced { partition: appended.partition, offset: appended.offset, timestamp_ms })
 }
 
 impl ChosenSchema {
@@ -151,7 +143,7 @@ impl ChosenSchema {
         part: &str,
         json: &str,
         notation: Option<Notation>,
-    ) -> Result<(Vec<u8>, Option<Ambiguity>), ApiError> {
+    ) -> Result<Vec<u8>, ApiError> {
         let subject = self.subject.unwrap_or_else(|| format!("{topic}-{part}"));
         let choice = SchemaChoice::Version(self.version.map_or(Version::Latest, Version::Number));
         let mut encoder = Codec::default().encoder(client, &subject, &choice).map_err(|error| {
@@ -171,17 +163,15 @@ impl ChosenSchema {
             let seconds = ENCODING_TIME_MAX.as_secs();
             return Err(ApiError::bad_request(format!("encoding the {part} takes more than {seconds} s")));
         }
-        encoded.map_err(|error| ApiError::bad_request(format!("the {part} does not match {schema}: {error}")))
+        Err(ApiError::bad_request(match encoded {
+            Ok((bytes, None)) => return Ok(bytes),
+            Ok((_, Some(ambiguity))) => {
+                let advice = ambiguity.advice("set `readable` to true", "set `readable` to false");
+                format!("in the {part}, {ambiguity}; {advice}")
+            }
+            Err(error) => format!("the {part} does not match {schema}: {error}"),
+        }))
     }
-}
-
-/// Programs send standard JSON without naming it, so what is common there keeps its meaning.
-fn warn_or_refuse(part: &str, ambiguity: &Ambiguity) -> Result<String, ApiError> {
-    let advice = ambiguity.advice("set `readable` to true", "set `readable` to false");
-    if ambiguity.is_amount() {
-        return Err(ApiError::bad_request(format!("in the {part}, {ambiguity}; {advice}")));
-    }
-    Ok(format!("in the {part}, {ambiguity}. It was stored as the second; {advice}"))
 }
 
 /// Attempts to produce nothing, so that the broker's audit log has the denial. A producer would already be

@@ -104,18 +104,17 @@ fn a_readable_union_has_a_label_only_if_it_needs_one() {
 fn without_a_notation_a_decimal_in_quotes_is_ambiguous() {
     let schema = parse(&with_default(json!({"type": "array", "items": ["null", money()]}), json!(["1"])));
     for (json, expected) in [
-        ("{}", None),
-        (r#"{"d":[12.50]}"#, None),
-        (r#"{"d":["\u0004â"]}"#, None),
-        (r#"{"d":["$1","a,b","1,","1.5â","1.5x7","\u00001.5","1.5#"]}"#, None),
-        (r#"{"d":["1",".5","1e5",{"bytes":"-5"}]}"#, Some(false)),
-        (r#"{"d":["1","12.505","2"]}"#, Some(true)),
-        (r#"{"d": ["\u0031.5", {"bytes": "1,\u0035"}, "\u0031"]}"#, None),
-        (r#"{"d":["\u0031.5","1.5"]}"#, Some(true)),
-        (r#"{"d":["\u0031.5"],"d":["1.5"]}"#, Some(true)),
+        ("{}", false),
+        (r#"{"d":[12.50]}"#, false),
+        (r#"{"d":["\u0004â"]}"#, false),
+        (r#"{"d":["$","a,b","1â","1.5â","1.5x7","\u00001.5","1.5#"]}"#, false),
+        (r#"{"d":["â",{"bytes":"-5"}]}"#, true),
+        (r#"{"d": ["\u0031.5", {"bytes": "1,\u0035"}, "\u0031"]}"#, false),
+        (r#"{"d":["\u0031.5","1.5"]}"#, true),
+        (r#"{"d":["\u0031.5"],"d":["1.5"]}"#, true),
     ] {
         let (_, ambiguity) = produce(&schema, None, json).unwrap();
-        assert_eq!(ambiguity.map(|it| it.is_amount()), expected, "{json}");
+        assert_eq!(ambiguity.is_some(), expected, "{json}");
     }
     for (json, why) in [
         (r#"{"d":[1,1.001]}"#, "field d[1]: expected a number"),
@@ -132,9 +131,10 @@ fn amounts_are_recognized_with_any_sign_currency_and_spaces() {
     let plain =
         "12.50|12,50|$12.50|12.50 |- 12,50|(12.50)|1,234.50|1'234.50|1 234,50 kr|EUR 12.50|1.5e3|7.5%";
     let escaped = r"\u00a312.50|\u002B12.50|1\u00a0234,50|12.50\r\n";
-    for text in plain.split('|').chain(escaped.split('|')) {
+    let whole = "1200|1|-5|.5|12.|1e5|$1200|1 200|1200 EUR| 7";
+    for text in [plain, escaped, whole].into_iter().flat_map(|it| it.split('|')) {
         let (bytes, ambiguity) = produce(&schema, None, &format!("\"{text}\"")).unwrap();
-        assert!(ambiguity.is_some_and(|it| it.is_amount()), "{text}");
+        assert!(ambiguity.is_some(), "{text}");
         assert_eq!(produce(&schema, None, &schema.decode(&[], &bytes).unwrap()), Ok((bytes, None)));
     }
     assert!(produce(&schema, None, r#""12,50 €""#).is_err());
@@ -173,7 +173,7 @@ fn decoded_decimals_are_produced_again_without_a_notation() {
                 let (bytes, _) = produce(schema, Some(Notation::Standard), &value.to_string()).unwrap();
                 let printed = schema.decode(&[], &bytes).unwrap();
                 let (copy, ambiguity) = produce(schema, None, &printed).unwrap();
-                assert!(copy == bytes && ambiguity.is_none_or(|it| !it.is_amount()), "{printed}");
+                assert!(copy == bytes && ambiguity.is_none(), "{printed}");
             }
         }
     }
