@@ -11,6 +11,7 @@ use std::mem;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
 use std::rc::Rc;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use client::admin::groups::CommittedOffsets;
@@ -50,11 +51,10 @@ pub(super) struct Printer {
     buffer_start: usize,
     written_bytes: usize,
     written_at: Instant,
-    /// Where the first record that is not completely written starts.
+    /// Where the first record that is not delivered starts.
     record_start: usize,
-    unwritten: VecDeque<Mark>,
-    /// Written, but not known to be delivered.
-    unread: VecDeque<Mark>,
+    /// What is not known to be delivered, whether it is written or buffered.
+    marks: VecDeque<Mark>,
     /// For each assigned partition, the offset after the records that are delivered.
     delivered: CommittedOffsets,
     /// The number of records that are written or buffered.
@@ -98,8 +98,7 @@ impl Printer {
             written_bytes: 0,
             written_at: Instant::now(),
             record_start: 0,
-            unwritten: VecDeque::new(),
-            unread: VecDeque::new(),
+            marks: VecDeque::new(),
             delivered: CommittedOffsets::new(),
             records: 0,
         }
@@ -134,7 +133,7 @@ impl Printer {
     }
 
     pub(super) fn undelivered_records(&self) -> usize {
-        self.unread.iter().chain(&self.unwritten).filter(|mark| mark.is_record).count()
+        self.marks.iter().filter(|mark| mark.is_record).count()
     }
 
     pub(super) fn delivered(&self) -> &CommittedOffsets {
@@ -148,19 +147,15 @@ impl Printer {
 
     /// Whether the caller must call [`Self::advance`] before it pushes more.
     pub(super) fn is_busy(&self) -> bool {
-        !self.unwritten.is_empty() || self.unread.len() >= MARKS_MAX
+        !self.buffer.is_empty() || self.marks.len() >= MARKS_MAX
     }
 
     pub(super) fn is_delivered(&self) -> bool {
-        self.unwritten.is_empty() && self.unread.is_empty()
+        self.marks.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.buffer.len() >= BUFFER_BYTES || self.unwritten.len() >= MARKS_MAX
-    }
-
-    fn is_inside_record(&self) -> bool {
-        self.written_bytes > self.record_start
+        self.buffer.len() >= BUFFER_BYTES || self.marks.len() >= MARKS_MAX
     }
 
     /// Whether the reader of the pipe has exited.
@@ -174,32 +169,21 @@ impl Printer {
 
     /// Writes once if the output is ready within `wait`. With nothing to write, it waits briefly for the reader.
     pub(super) fn advance(&mut self, wait: Duration) -> Result<(), Failure> {
-        if self.unwritten.is_empty() && !self.unread.is_empty() {
-            // No event reports that a pipe is empty. The pause grows with the time that the reader has taken.
-            let pause = (self.written_at.elapsed() / 8).max(READER_PAUSE_MIN).min(wait);
-            let is_closed = becomes_ready(&self.out, PollFlags::empty(), pause);
-            self.check_delivery();
-            return if is_closed && !self.unread.is_empty() { Err(Failure::BrokenPipe) } else { Ok(()) };
+        if self.buffer.is_empty() {
+            return self.await_reader(wait);
         }
-        let (start, end) = (self.written_bytes - self.buffer_start, self.write_end() - self.buffer_start);
-        let is_ready = start < end && self.becomes_ready(wait);
+        let is_ready = self.becomes_ready(wait);
         if is_ready {
+            let (start, end) = (self.written_bytes - self.buffer_start, self.write_end() - self.buffer_start);
             match self.out.write(&self.buffer[start..end]) {
                 Ok(bytes) => self.written_bytes += bytes,
                 Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
                 Err(error) => return Err(Failure::from_output_error(&error)),
             }
-        }
-        while let Some(mark) = self.unwritten.pop_front_if(|mark| mark.end <= self.written_bytes) {
-            self.record_start = mark.end;
-            self.unread.push_back(mark);
-        }
-        if self.unwritten.is_empty() {
-            self.buffer.clear();
-            (self.buffer_start, self.written_at) = (self.written_bytes, Instant::now());
+            self.release_buffer();
         }
         // A pipe that keeps up is asked once per buffer, not once per write.
-        if !self.watches_pipe || !is_ready || self.unwritten.is_empty() {
+        if !self.watches_pipe || !is_ready || self.buffer.is_empty() {
             self.check_delivery();
         }
         Ok(())
@@ -207,10 +191,11 @@ impl Printer {
 
     /// Advances the offsets over what has left the pipe. Bytes of other writers in it only delay that.
     pub(super) fn check_delivery(&mut self) {
-        let asks = self.watches_pipe && !self.unread.is_empty();
+        let asks = self.watches_pipe && !self.marks.is_empty();
         let held = if asks { ioctl_fionread(&self.out).map_or(usize::MAX, |it| it as usize) } else { 0 };
-        let read_bytes = self.written_bytes.saturating_sub(held);
-        while let Some(Mark { position, .. }) = self.unread.pop_front_if(|mark| mark.end <= read_bytes) {
+        let count = self.marks_up_to(self.written_bytes.saturating_sub(held));
+        for Mark { end, position, .. } in self.marks.drain(..count) {
+            self.record_start = end;
             if let Some((topic, partition, offset)) = position
                 && let Some(offsets) = self.delivered.get_mut(&*topic)
             {
@@ -222,10 +207,12 @@ impl Printer {
     /// Drops the records that are not yet written, and tries briefly to deliver the others. The rest of a partly
     /// written record is kept, so that the output stays well-formed.
     pub(super) fn stop(&mut self) -> Result<(), Failure> {
-        let dropped = self.unwritten.split_off(usize::from(self.is_inside_record()));
+        let written = self.marks_up_to(self.written_bytes);
+        let is_inside_record = self.end_of(written) < self.written_bytes;
+        let dropped = self.marks.split_off(written + usize::from(is_inside_record));
         self.records -= dropped.iter().filter(|mark| mark.is_record).count() as u64;
-        self.buffer
-            .truncate(self.unwritten.front().map_or(self.written_bytes, |it| it.end) - self.buffer_start);
+        self.buffer.truncate(self.end_of(self.marks.len()) - self.buffer_start);
+        self.release_buffer();
         let deadline = Instant::now() + COMPLETION_TIMEOUT;
         while !self.is_delivered() && Instant::now() < deadline {
             self.advance(CHECK_INTERVAL)?;
@@ -250,7 +237,7 @@ impl Printer {
     /// continues after its records in the pipe, which would otherwise be printed twice.
     pub(super) fn resume(&mut self, before: &CommittedOffsets, assignment: &Assignment) -> Assignment {
         let mut next = assignment.clone();
-        for mark in self.unread.iter_mut().chain(&mut self.unwritten) {
+        for mark in &mut self.marks {
             let Some((topic, partition, offset)) = &mark.position else { continue };
             let committed = assignment.get(&**topic).and_then(|it| *it.get(partition)?);
             if committed.is_some()
@@ -267,16 +254,45 @@ impl Printer {
     fn mark(&mut self, is_record: bool, position: (Rc<str>, i32, i64)) {
         self.records += u64::from(is_record);
         let end = self.buffer_start + self.buffer.len();
-        self.unwritten.push_back(Mark { end, is_record, position: Some(position) });
+        self.marks.push_back(Mark { end, is_record, position: Some(position) });
+    }
+
+    /// No event reports that a pipe is empty, so it pauses, for longer the longer the reader has taken.
+    fn await_reader(&mut self, wait: Duration) -> Result<(), Failure> {
+        let is_closed = self.is_closed();
+        self.check_delivery();
+        if self.is_delivered() {
+            return Ok(());
+        }
+        if is_closed {
+            return Err(Failure::BrokenPipe);
+        }
+        thread::sleep((self.written_at.elapsed() / 8).max(READER_PAUSE_MIN).min(wait));
+        Ok(())
+    }
+
+    /// Empties the buffer if all of it is written.
+    fn release_buffer(&mut self) {
+        if self.written_bytes == self.buffer_start + self.buffer.len() {
+            self.buffer.clear();
+            (self.buffer_start, self.written_at) = (self.written_bytes, Instant::now());
+        }
     }
 
     /// Ends a write at the end of a record if possible, so that stopping leaves no partial record.
     fn write_end(&self) -> usize {
         let limit = self.written_bytes.saturating_add(self.write_bytes_max);
-        let fitting = self.unwritten.partition_point(|mark| mark.end <= limit);
-        let end = fitting.checked_sub(1).map(|last| self.unwritten[last].end);
-        end.filter(|end| *end > self.written_bytes)
-            .unwrap_or(limit.min(self.buffer_start + self.buffer.len()))
+        let end = self.end_of(self.marks_up_to(limit));
+        if end > self.written_bytes { end } else { limit }
+    }
+
+    fn marks_up_to(&self, position: usize) -> usize {
+        self.marks.partition_point(|mark| mark.end <= position)
+    }
+
+    /// Where the first `count` marks end.
+    fn end_of(&self, count: usize) -> usize {
+        count.checked_sub(1).map_or(self.record_start, |last| self.marks[last].end)
     }
 }
 
@@ -335,7 +351,7 @@ mod tests {
         for (committed, next, delivered) in [(0, 2, 2), (1, 1, 1)] {
             let (mut printer, mut pipe) = piped(&[3000, 5000, 10]);
             (0..2).for_each(|_| printer.advance(Duration::ZERO).unwrap());
-            assert!(printer.is_inside_record());
+            assert_eq!(printer.written_bytes, 3000 + PIPE_BUF);
             printer.stop().unwrap();
             let before = printer.untrack();
             let assignment = [("t".to_owned(), [(0, Some(committed))].into())].into();
