@@ -3,6 +3,7 @@
 use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::{DescribedConfig, Image, Overrides, ResourceKind, Source};
 use reactor::Layout;
+use security::web;
 use settings::live_settings;
 
 use super::Config;
@@ -19,13 +20,27 @@ pub fn broker(config: &Config, layout: &Layout, image: &Image) -> Vec<DescribedC
     let mut lines = kafka_settings(&config.values, config.node_id, image);
     lines.extend(own::describe(config, layout, &image.cluster_id));
     lines.sort_by(|a, b| a.name.cmp(&b.name));
-    lines
+    without_url_secrets(lines)
 }
 
 /// Describes a configuration without a broker: there are no dynamic values, and `auto` is not resolved.
 pub fn offline(config: &Config) -> Vec<DescribedConfig> {
     let mut lines = kafka_settings(&config.values, config.node_id, &Image::new(""));
     lines.extend(own::describe_configured(config));
+    without_url_secrets(lines)
+}
+
+/// A URL is no password setting, but may contain a password or a token.
+fn without_url_secrets(mut lines: Vec<DescribedConfig>) -> Vec<DescribedConfig> {
+    let is_url = |text: &str| {
+        text.trim_start()
+            .split_once("://")
+            .is_some_and(|(scheme, _)| scheme.chars().all(char::is_alphanumeric))
+    };
+    for DescribedConfig { value, synonyms, .. } in &mut lines {
+        let texts = synonyms.iter_mut().map(|it| &mut it.value).chain([value]).flatten();
+        texts.filter(|text| is_url(text)).for_each(|url| *url = web::without_secrets(url));
+    }
     lines
 }
 

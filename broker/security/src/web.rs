@@ -137,12 +137,20 @@ fn body(url: &str, response: Result<Response<Body>, ureq::Error>) -> Result<Vec<
     response.map_err(describe)?.body_mut().with_config().limit(BYTES_MAX).read_to_vec().map_err(describe)
 }
 
-/// The URL without user, password and query, for messages.
+/// The URL with its user, password and query hidden, for whatever prints it.
 pub fn without_secrets(url: &str) -> String {
-    let url = url.split_once('?').map_or(url, |(before, _)| before);
     let (scheme, rest) = url.split_at(url.find("//").map_or(0, |at| at + 2));
-    let authority = rest.split('/').next().unwrap_or_default();
-    format!("{scheme}{}", &rest[authority.rfind('@').map_or(0, |at| at + 1)..])
+    // A password may have an unescaped `/` or `?`, so only a path without any `:` before it may keep an `@`.
+    let has_user = |(before, _): &(&str, &str)| {
+        before.contains(':') || before.split('/').next().is_some_and(|it| it == *before || it.contains('@'))
+    };
+    let (user, rest) = match rest.rsplit_once('@').filter(has_user) {
+        Some((before, _)) if before.contains('?') => return format!("{scheme}[hidden]"),
+        Some((_, after)) => ("[hidden]@", after),
+        None => ("", rest),
+    };
+    let (rest, query) = rest.split_once('?').map_or((rest, ""), |(before, _)| (before, "?[hidden]"));
+    format!("{scheme}{user}{rest}{query}")
 }
 
 #[cfg(test)]

@@ -73,3 +73,20 @@ fn only_a_verdict_is_a_refusal_and_no_error_quotes_a_token() {
         assert!(!error.to_string().contains("geheim"), "{error}");
     }
 }
+
+#[test]
+fn no_part_of_a_password_or_query_is_shown() {
+    for (url, shown) in [
+        ("https://idp:8443/keys", "https://idp:8443/keys"),
+        ("https://idp/keys/account@project", "https://idp/keys/account@project"),
+        ("https://token@idp/keys", "https://[hidden]@idp/keys"),
+        ("https://token@idp/keys/a@b", "https://[hidden]@b"),
+        ("https://user:secret@idp/keys?key=secret", "https://[hidden]@idp/keys?[hidden]"),
+        ("https://user:se/c@ret@idp/keys", "https://[hidden]@idp/keys"),
+        ("https://user:se?cret@idp/keys", "https://[hidden]"),
+        ("https://idp/keys?user=a@b&key=secret", "https://idp/keys?[hidden]"),
+        ("https://idp:8443/keys?user=a@b&key=secret", "https://[hidden]"),
+    ] {
+        assert_eq!(without_secrets(url), shown);
+    }
+}

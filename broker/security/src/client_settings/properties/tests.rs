@@ -102,5 +102,5 @@ fn messages_and_redacted_values_contain_no_secrets() {
                 sasl.oauthbearer.token.endpoint.url=https://a:hunter2@idp/token?key=hunter2";
     let redacted = ClientProperties::parse_file(file.as_bytes()).unwrap().redacted();
     assert_eq!(redacted.len(), 6);
-    assert_eq!(redacted.into_values().flatten().collect::<Vec<_>>(), ["https://idp/token"]);
+    assert_eq!(redacted.into_values().flatten().collect::<Vec<_>>(), ["https://[hidden]@idp/token?[hidden]"]);
 }
