@@ -12,7 +12,7 @@ use cli::{
 };
 
 use crate::offline::{check_data_dir, config, doctor, format, log, recover, recover_quorum, tier, tune};
-use crate::process::{command as start, image};
+use crate::process::{command as start, image, privacy};
 
 mod man_pages;
 
@@ -101,6 +101,15 @@ enum Command {
     ManPages(man_pages::Arguments),
 }
 
+impl Command {
+    fn writes_data(&self) -> bool {
+        matches!(
+            self,
+            Self::Start(_) | Self::Format(_) | Self::Recover(_) | Self::RecoverQuorum(_) | Self::Tier(_)
+        )
+    }
+}
+
 pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
     let arguments = with_rpk_spellings(arguments);
     let parsed = Arguments::try_parse_from(&arguments);
@@ -110,7 +119,11 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
     {
         return failure.report();
     }
-    let result = match parsed.unwrap_or_else(|error| redact_secrets(error).exit()).command {
+    let command = parsed.unwrap_or_else(|error| redact_secrets(error).exit()).command;
+    if command.writes_data() {
+        privacy::restrict_umask();
+    }
+    let result = match command {
         Command::Start(arguments) => return start::run(&arguments),
         Command::Topic(arguments) => topic::run(&arguments),
         Command::Partition(arguments) => cli::partition::run(&arguments),

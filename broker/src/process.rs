@@ -26,6 +26,7 @@ pub(crate) mod image;
 pub(crate) mod logging;
 mod object_store;
 pub(crate) mod preflight;
+pub(crate) mod privacy;
 mod purger;
 pub(crate) mod signals;
 mod startup_pages;

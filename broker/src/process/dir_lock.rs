@@ -14,6 +14,7 @@ use rustix::io::Errno;
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 
 use super::dir_access::{check_writable, owner_hint};
+use super::privacy::close_to_others;
 
 /// Keeps a data directory locked while it lives.
 #[derive(Debug)]
@@ -41,11 +42,11 @@ fn held_message(by: Option<i32>) -> String {
 }
 
 impl DirLock {
-    /// Takes the exclusive lock that a broker needs.
+    /// Takes the exclusive lock that a broker needs, and closes the directory to other users.
     pub(crate) fn exclusive(dir: &Path) -> Result<Self, LockError> {
         let mut options = OpenOptions::new();
         options.create(true).truncate(false).write(true);
-        take(dir, &options, FlockOperation::NonBlockingLockExclusive)
+        take(dir, &options, FlockOperation::NonBlockingLockExclusive).inspect(|_| close_to_others(dir))
     }
 
     /// Returns the error that [`Self::exclusive`] would return, without creating the file or locking it.

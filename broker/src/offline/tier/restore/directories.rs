@@ -107,7 +107,8 @@ impl Directories {
         let id = SnapshotId { epoch: 1, offset: plan.image.offset + 1 };
         let snapshot =
             quorum.snapshot_of(plan.image.records(), plan.image.metadata_version(), id.epoch, target.now_ms);
-        create_durably(&first.path.join(METADATA_LOG)).map_err(first.failure())?;
+        let created = fs::create_dir_all(first.path.join(METADATA_LOG));
+        created.and_then(|()| File::open(&first.path)?.sync_all()).map_err(first.failure())?;
         let (ids, paths): (Vec<_>, _) = self.0.iter().map(|dir| (dir.id, dir.path.clone())).unzip();
         let plan = plan.clone();
         let written = run_on_core(config.reactor, paths, async move |disks| {

@@ -29,8 +29,7 @@ pub(super) fn write_durably(path: &Path, start: u64, content: &[Bytes]) -> io::R
     Ok(())
 }
 
-/// Other users get no access, because objects contain records and SCRAM credentials. The group's depends on
-/// the umask.
+/// Other users get no access, even under a shared directory's default ACL, which overrides the umask.
 pub(super) fn create_dirs(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o770).create(path)
 }
