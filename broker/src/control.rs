@@ -38,7 +38,7 @@ mod https;
 pub(crate) mod systemd;
 mod upstream;
 
-use auth::Peer;
+use auth::{MetricsAccess, Peer};
 use connection_limit::{LimitedListener, OpenConnections};
 use https::HttpsListener;
 
@@ -51,6 +51,7 @@ const CORE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 struct Scraper {
     handle: Handle,
+    access: MetricsAccess,
     topics: Arc<Mutex<TopicSeries>>,
     gateways: GatewayMonitors,
 }
@@ -152,16 +153,17 @@ fn routes(
     open: &OpenConnections,
     gateways: GatewayMonitors,
 ) -> Router {
-    // Metrics and the reasons for not being ready name topics and groups.
+    // Metrics and the reasons for not being ready may name topics and groups.
     let guard = from_fn_with_state(host_names(config), check_host);
     let mut routes =
         Router::new().route("/livez", get(liveness)).route("/readyz", get(readiness).layer(guard.clone()));
     // The console's default port has no metrics, which only `http_login` could protect.
     if config.http.is_some() {
         let topics = Arc::new(Mutex::new(TopicSeries::new(config.topic_metrics_max)));
-        let metrics = if config.http_login { get(authenticated_metrics) } else { get(metrics).layer(guard) };
-        routes = routes
-            .route("/metrics", metrics.with_state(Scraper { handle: handle.clone(), topics, gateways }));
+        let access = MetricsAccess::new(config, handle.clone());
+        let scraper = Scraper { handle: handle.clone(), access, topics, gateways };
+        let metrics = if config.http_login { get(metrics) } else { get(metrics).layer(guard) };
+        routes = routes.route("/metrics", metrics.with_state(scraper));
     }
     let routes: Router = routes.with_state(handle.clone());
     match console {
@@ -198,19 +200,19 @@ async fn serve(listener: LimitedListener, key: Option<TlsKey>, routes: Router, h
     }
 }
 
-async fn authenticated_metrics(
+async fn metrics(
     State(scraper): State<Scraper>,
     ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
-) -> Response {
-    match auth::check(&scraper.handle, &headers, peer).await {
-        Ok(()) => metrics(State(scraper), headers).await.into_response(),
-        Err(rejection) => rejection,
-    }
-}
-
-async fn metrics(State(scraper): State<Scraper>, headers: HeaderMap) -> impl IntoResponse {
-    let text = prometheus::encode(&collect(&scraper).await);
+) -> Result<impl IntoResponse, Response> {
+    let admitted = scraper.access.admit(&headers, peer.address).await?;
+    let scrape = collect(&scraper).await;
+    // A second wait for a stuck core 0 would make the scrape itself time out.
+    let viewer = match scrape.responsive_cores().any(|(core, _)| core == 0) {
+        true => scraper.access.viewer(admitted, &headers, peer).await,
+        false => scraper.access.anonymous_viewer(),
+    };
+    let text = prometheus::encode(&scrape, &viewer);
     let accept: Vec<_> = headers.get_all(header::ACCEPT).iter().filter_map(|it| it.to_str().ok()).collect();
     let accept = accept.join(",");
     // Browsers accept HTML, and would download an unknown media type instead of displaying it.
@@ -221,7 +223,7 @@ async fn metrics(State(scraper): State<Scraper>, headers: HeaderMap) -> impl Int
         true => ("text/plain; version=0.0.4; charset=utf-8", prometheus::to_prometheus_text(&text)),
         false => ("application/openmetrics-text; version=1.0.0; charset=utf-8", text),
     };
-    ([(header::CONTENT_TYPE, content_type)], text)
+    Ok(([(header::CONTENT_TYPE, content_type)], text))
 }
 
 async fn liveness(State(handle): State<Handle>) -> (StatusCode, String) {
@@ -263,7 +265,7 @@ async fn unresponsive_core(handle: &Handle) -> Option<usize> {
     query_cores(handle, 0..handle.cores(), || ()).await.iter().position(Option::is_none)
 }
 
-async fn collect(Scraper { handle, topics, gateways }: &Scraper) -> Scrape {
+async fn collect(Scraper { handle, topics, gateways, .. }: &Scraper) -> Scrape {
     let cores = await_cores(handle, 0..handle.cores(), queries::collect_metrics).await;
     let mut scrape = Scrape::new(cores, &mut topics.lock().expect("the lock is not poisoned"));
     let positions = scrape.positions();
@@ -275,6 +277,14 @@ async fn collect(Scraper { handle, topics, gateways }: &Scraper) -> Scrape {
         .extend(await_cores(handle, responsive.into_iter(), measure).await.into_iter().flatten().flatten());
     (scrape.process, scrape.gateways) = (procfs::read(), gateways.metrics());
     scrape
+}
+
+/// `None` if the core does not respond in time.
+async fn query_core_0<T: Send + 'static>(
+    handle: &Handle,
+    query: impl Fn() -> T + Clone + Send + 'static,
+) -> Option<T> {
+    query_cores(handle, 0..1, query).await.pop().flatten()
 }
 
 /// Runs `query` on each of `cores` and returns the results; `None` for a core that does not respond in time.

@@ -22,6 +22,14 @@ groups:
           summary: "{{ $labels.instance }}: a core does not respond, and its partitions are not served"
           runbook: docs/operate/alerts.md#millstreamcorestuck
 
+      - alert: MillstreamAlertsBlind
+        expr: max by (instance) (millstream_hidden_series) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} hides {{ $value }} series from Prometheus, so alerts on their topics and groups cannot fire"
+          runbook: docs/operate/alerts.md#millstreamalertsblind
+
       - alert: MillstreamNotReady
         expr: max by (instance) (millstream_ready) == 0
         for: 30m

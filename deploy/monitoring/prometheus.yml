@@ -8,5 +8,8 @@ rule_files:
   # - kafka-rules.yaml
 scrape_configs:
   - job_name: millstream
+    # With an authorizer, the series of topics and groups need a login: docs/operate/security.md#http-endpoints
+    # scheme: https
+    # basic_auth: {username: prometheus, password_file: /etc/prometheus/millstream.password}
     static_configs:
       - targets: ["broker:9644"]

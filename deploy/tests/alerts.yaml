@@ -13,6 +13,8 @@ tests:
       - {series: 'scrape_duration_seconds{job="pods", instance="other"}', values: 9x480}
       - {series: 'millstream_connections{job="pods", instance="a", core="0"}', values: 3x480}
       - {series: 'millstream_connections{job="pods", instance="b", core="0"}', values: 3x59 stale}
+      - {series: 'millstream_hidden_series{instance="a"}', values: 0x59 12x2 0x418}
+      - {series: 'millstream_hidden_series{instance="b"}', values: 0x59 12x420}
       - {series: 'millstream_disk_full{instance="a", core="0"}', values: 0x480}
       - {series: 'millstream_disk_full{instance="b", core="0"}', values: 0x480}
       - {series: 'millstream_disk_full{instance="b", core="1"}', values: 0x59 1x420}
@@ -197,6 +199,14 @@ tests:
             exp_annotations:
               summary: "b: a core does not respond, and its partitions are not served"
               runbook: docs/operate/alerts.md#millstreamcorestuck
+      - {alertname: MillstreamAlertsBlind, eval_time: 62m, exp_alerts: []}
+      - alertname: MillstreamAlertsBlind
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations:
+              summary: "b hides 12 series from Prometheus, so alerts on their topics and groups cannot fire"
+              runbook: docs/operate/alerts.md#millstreamalertsblind
       - {alertname: MillstreamNotReady, eval_time: 89m, exp_alerts: []}
       - alertname: MillstreamNotReady
         eval_time: 91m

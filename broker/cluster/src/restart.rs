@@ -135,14 +135,19 @@ impl QuorumObservation {
 impl Verdict {
     /// Describes each kind of risk. Empty if the node can be stopped.
     pub fn problems(&self) -> Vec<String> {
+        self.describe(true)
+    }
+
+    /// Like [`Self::problems`], which always names some of the partitions.
+    pub fn describe(&self, names_partitions: bool) -> Vec<String> {
         let mut problems = Vec::from_iter(self.quorum.as_ref().map(QuorumRisk::to_string));
         for (is_offline, what) in [(true, "have no leader"), (false, "be under min.insync.replicas")] {
             let found = self.partitions.iter().filter(|it| it.remaining.is_empty() == is_offline);
             let named = found.clone().take(NAMED_MAX).map(|it| format!("{}:{}", it.topic, it.index));
             let (named, count) = (named.collect::<Vec<_>>().join(" "), found.count());
             let (s, more) = (if count == 1 { "" } else { "s" }, if count > NAMED_MAX { " ..." } else { "" });
-            problems
-                .extend((count > 0).then(|| format!("{count} partition{s} would {what} ({named}{more})")));
+            let names = if names_partitions { format!(" ({named}{more})") } else { String::new() };
+            problems.extend((count > 0).then(|| format!("{count} partition{s} would {what}{names}")));
         }
         problems
     }

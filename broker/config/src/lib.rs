@@ -196,6 +196,11 @@ const REQUEST_WEIGHT_BASE: usize = 64 << 10;
 const REQUEST_WEIGHT_MAX: usize = 16 << 20;
 
 impl Config {
+    /// Whether the HTTP port may name topics, groups, users and clients to any caller.
+    pub fn has_public_names(&self) -> bool {
+        self.authorizer.is_none() || self.http_public_names
+    }
+
     /// Loads the configuration as for empty data directories.
     pub fn load(sources: &Sources<'_>) -> Result<Self, ConfigError> {
         Self::load_with(sources, &|_, _| Some(deployment::StoredNodes::default()))

@@ -188,7 +188,7 @@ impl Providers {
             } else if ends_with(&["quorum.voters", "quorum.bootstrap.servers"]) {
                 entry.text = format!("{FIRST_PLACEHOLDER}@controller:9093");
             } else {
-                return secrets::is_secret(&entry.name)
+                return (secrets::is_secret(&entry.name) && !ends_with(&["tier_backup_key"]))
                     || ends_with(&[
                         ".location",
                         ".issuer",

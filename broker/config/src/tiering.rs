@@ -7,6 +7,7 @@ use cluster::metadata::Image;
 use cluster::quota::Window;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use settings::tiering_settings::{self, TOPIC_ENABLE};
+use tiering::backup::BackupKey;
 use tiering::metadata::METADATA_TOPIC;
 use tiering::store::config::{DiskCacheConfig, Location, StoreConfig};
 
@@ -26,6 +27,7 @@ pub struct TieringConfig {
     pub sweep_interval: Option<Duration>,
     pub sweep_min_age: Duration,
     pub backup_interval: Option<Duration>,
+    pub backup_key: Option<BackupKey>,
     pub upload_interval: Option<Duration>,
     pub grace_period: Duration,
     pub copy_window: Window,
@@ -83,6 +85,7 @@ impl TieringConfig {
             sweep_interval: interval(TIER_SWEEP_INTERVAL_MS),
             sweep_min_age: duration(values, TIER_SWEEP_MIN_AGE_MS),
             backup_interval: interval(TIER_BACKUP_INTERVAL_MS),
+            backup_key: backup_key(values)?,
             upload_interval: interval(TIER_UPLOAD_INTERVAL_MS),
             grace_period: Duration::from_millis(values.get(GRACE_PERIOD_MS).unsigned_abs()).min(DURATION_MAX),
             copy_window: window(
@@ -103,6 +106,13 @@ impl TieringConfig {
             upload_bytes: 0,
         }))
     }
+}
+
+fn backup_key(values: &Values) -> Result<Option<BackupKey>, Problem> {
+    let Some(text) = values.get(TIER_BACKUP_KEY).filter(|it| !it.is_empty()) else { return Ok(None) };
+    let message =
+        format!("`{TIER_BACKUP_KEY}` is not 32 bytes in Base64; create it with `openssl rand -base64 32`");
+    BackupKey::parse(&text).map(Some).ok_or_else(|| values.problem(TIER_BACKUP_KEY, message))
 }
 
 impl DynamicTiering {

@@ -38,6 +38,10 @@ impl Auth {
         Self { context, tls_keys, client_keys, jwks, token_credentials, audit, is_metadata_stale }
     }
 
+    pub(crate) fn is_metadata_stale(&self) -> bool {
+        self.is_metadata_stale.get()
+    }
+
     /// Returns whether that is a change.
     pub(crate) fn set_metadata_stale(&self, is_stale: bool) -> bool {
         self.is_metadata_stale.replace(is_stale) != is_stale

@@ -40,6 +40,7 @@ pub(crate) mod state;
 pub(crate) mod tier;
 pub mod topics;
 pub(crate) mod users;
+pub mod viewer;
 
 use auth::AuthMetrics;
 use controller::ControllerMetrics;

@@ -18,6 +18,7 @@ use crate::memory::MemoryArbiter;
 pub use crate::memory::MemorySample;
 use crate::metrics::Snapshot;
 use crate::metrics::groups::{Lag, Position};
+use crate::metrics::viewer::Viewer;
 pub use crate::replication::readiness::{NotReady, explain};
 use crate::shard::{current_shard, gauges};
 
@@ -91,6 +92,19 @@ pub fn may_describe_cluster(user: &str, address: SocketAddr) -> bool {
         audit::record(&shard.auth, requester, "/metrics", operation, resource, decision);
     }
     decision.allows()
+}
+
+/// What an authenticated user may see on `/metrics`.
+pub fn viewer(user: &str, address: SocketAddr) -> Viewer {
+    let (shard, principal) = (current_shard(), Principal::user(user));
+    match shard.context.config.authorizer.as_ref().filter(|it| !it.super_users.contains(&principal)) {
+        None => Viewer::Unrestricted,
+        Some(_) if shard.auth.is_metadata_stale() => Viewer::Anonymous,
+        Some(authorizer) => {
+            let image = shard.context.image.borrow().clone();
+            Viewer::user(authorizer.clone(), image, principal, address.ip().to_canonical())
+        }
+    }
 }
 
 /// Whether the user's permissions depend on its address. Over HTTP it would have the broker's

@@ -31,6 +31,7 @@ use crate::metrics::groups::Position;
 use crate::metrics::prometheus;
 use crate::metrics::scrape::Scrape;
 use crate::metrics::topics::TopicSeries;
+use crate::metrics::viewer::Viewer;
 use crate::queries;
 use crate::replication::readiness::explain;
 use crate::shard::{Shard, current_shard};
@@ -174,7 +175,7 @@ pub async fn metrics() -> String {
     let positions = scrape.positions();
     let measure = move |_: &Rc<Shard>| queries::measure_lags(positions.clone());
     scrape.lags.extend(context.mailbox.on_every_core(measure).await.into_iter().flatten());
-    prometheus::encode(&scrape)
+    prometheus::encode(&scrape, &Viewer::Unrestricted)
 }
 
 /// Returns the reason that `/readyz` gives; `None` if the broker is ready. Runs on a core.

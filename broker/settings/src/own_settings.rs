@@ -174,6 +174,9 @@ table! {
     node("http_login", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether metrics require password authentication as a user who may describe the cluster; the \
          health endpoints stay open.") => HTTP_LOGIN: bool, http_login;
+    node("http_public_names", Boolean, Text("false"), Any, Medium, Honoured,
+        "Whether metrics and health checks name topics, groups, users and clients to every caller, even \
+         with an authorizer.") => HTTP_PUBLIC_NAMES: bool, http_public_names;
     node("schema_registry", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether this broker serves the schema registry and protects its topic, `_schemas`. If it is not set, \
          `--dev` and `schema_registry_listen` enable it.") => SCHEMA_REGISTRY: bool;
@@ -218,6 +221,9 @@ table! {
     node("tier_backup_interval_ms", Long, Text("300000"), AtLeast(0), Low, Honoured,
         "How often committed offsets are backed up to the object store. Changes of topics, schemas, users and \
          ACLs follow within `remote.log.manager.task.interval.ms`. 0 disables the backup.") => TIER_BACKUP_INTERVAL_MS: Duration;
+    node("tier_backup_key", Password, Null, Any, Medium, Honoured,
+        "The key that encrypts SCRAM credentials in the backups: 32 random bytes in Base64. Without it, backups \
+         omit them.") => TIER_BACKUP_KEY: Option<String>;
     node("tier_sweep_interval_ms", Long, Text("21600000"), AtLeast(0), Low, Honoured,
         "How often the object store is searched for orphaned objects; 0 disables the sweep.") => TIER_SWEEP_INTERVAL_MS: Duration;
     node("tier_sweep_min_age_ms", Long, Text("86400000"), AtLeast(0), Low, Honoured,

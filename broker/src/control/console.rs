@@ -56,10 +56,10 @@ async fn track_peer(
     request: Request,
     next: Next,
 ) -> Response {
-    open.mark_as_console(peer.0);
+    open.mark_as_console(peer.address);
     let response = next.run(request).await;
     if response.extensions().get::<FailedSignIn>().is_some() {
-        handle.send(0, Box::new(move || queries::report_http_failure(peer.0)));
+        handle.send(0, Box::new(move || queries::report_http_failure(peer.address)));
     }
     response
 }

@@ -2,11 +2,13 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use reactor::Handle;
 
-use axum::serve::Listener;
+use axum::extract::connect_info::Connected;
+use axum::serve::{IncomingStream, Listener};
 use config::HTTP;
 use config::values::Values;
 use http_api::tls::TlsAcceptor;
@@ -16,8 +18,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tokio_rustls::server::TlsStream;
 
+use super::auth::Peer;
 use super::connection_limit::{LimitedListener, LimitedStream};
 use security::tls::key::TlsKey;
+use security::tls::settings::SslSettings;
 
 const KEY_RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// Attempts to read the settings at startup. Recovery can keep core 0 busy for longer than one query's
@@ -26,7 +30,7 @@ const STARTUP_ATTEMPTS: usize = 12;
 /// Most connections that have completed the handshake and wait for the HTTP server to accept them.
 const BACKLOG_MAX: usize = 16;
 
-type Established = (TlsStream<LimitedStream>, SocketAddr);
+type Established = (TlsStream<LimitedStream>, Peer);
 
 pub(super) struct HttpsListener {
     established: mpsc::Receiver<Established>,
@@ -47,28 +51,34 @@ pub(super) async fn load_key(handle: &Handle) -> io::Result<TlsKey> {
 }
 
 async fn current_settings(handle: &Handle) -> Option<Values> {
-    super::query_cores(handle, [0].into_iter(), queries::current_settings).await.pop().flatten()
+    super::query_core_0(handle, queries::current_settings).await
 }
 
 impl HttpsListener {
     pub(super) fn new(listener: LimitedListener, key: TlsKey, handle: Handle) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (sender, established) = mpsc::channel(BACKLOG_MAX);
-        tokio::spawn(accept(listener, acceptor(key, handle), sender));
+        tokio::spawn(accept(listener, key.settings.clone(), acceptor(key, handle), sender));
         Ok(Self { established, address })
     }
 }
 
 impl Listener for HttpsListener {
     type Io = TlsStream<LimitedStream>;
-    type Addr = SocketAddr;
+    type Addr = Peer;
 
     async fn accept(&mut self) -> Established {
         self.established.recv().await.expect("the accept task runs as long as this receiver exists")
     }
 
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.address)
+    fn local_addr(&self) -> io::Result<Peer> {
+        Ok(Peer { address: self.address, user: None })
+    }
+}
+
+impl Connected<IncomingStream<'_, HttpsListener>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, HttpsListener>) -> Self {
+        stream.remote_addr().clone()
     }
 }
 
@@ -79,13 +89,21 @@ pub(super) fn acceptor(key: TlsKey, handle: Handle) -> TlsAcceptor {
     TlsAcceptor::new(HTTP, current)
 }
 
-async fn accept(mut listener: LimitedListener, acceptor: TlsAcceptor, sender: mpsc::Sender<Established>) {
+async fn accept(
+    mut listener: LimitedListener,
+    settings: Arc<SslSettings>,
+    acceptor: TlsAcceptor,
+    sender: mpsc::Sender<Established>,
+) {
     loop {
-        let (stream, peer) = listener.accept().await;
-        let (acceptor, sender) = (acceptor.clone(), sender.clone());
+        let (stream, address) = listener.accept().await;
+        let (settings, acceptor, sender) = (settings.clone(), acceptor.clone(), sender.clone());
         tokio::spawn(async move {
-            if let Some(stream) = acceptor.accept(stream, peer).await {
-                let _ = sender.send((stream, peer)).await;
+            if let Some(stream) = acceptor.accept(stream, address).await {
+                let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+                // A certificate that no rule maps to a user still gives access to what is public.
+                let user = certificate.and_then(|it| settings.user_of(it).ok());
+                let _ = sender.send((stream, Peer { address, user })).await;
             }
         });
     }

@@ -19,7 +19,7 @@ use storage::format::{META_PROPERTIES, TEMP_SUFFIX};
 use crate::process::data_dirs::OWNER_ONLY;
 use crate::process::founding;
 
-mod bootstrap_snapshot;
+pub(crate) mod bootstrap_snapshot;
 mod plan;
 
 use plan::Plan;
@@ -95,10 +95,7 @@ fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure>
     }
     let (cluster_id, node_id) =
         (cluster_id.map_or_else(|| random_id().map(|it| it.to_string()), Ok)?, plan.node_id);
-    // Parsed here instead of by clap, whose error message would echo the password.
-    let users = arguments.add_scram.iter().map(|text| bootstrap_snapshot::user(text));
-    let users = users.collect::<Result<Vec<_>, _>>();
-    let users = users.map_err(|why| Failure::usage(format!("--add-scram: {why}")))?;
+    let users = bootstrap_snapshot::users(&arguments.add_scram)?;
     let quorum = plan.quorum.clone().or_else(|| (!users.is_empty()).then_some(InitialQuorum::Static));
     // A node with a formatted directory may have run, so a new disk must not get the identity of a first
     // voter.

@@ -40,6 +40,7 @@ mod metrics;
 mod operators;
 mod pinning;
 mod placement;
+mod privacy;
 mod produce;
 mod queue_commands;
 mod quotas;

@@ -1,6 +1,7 @@
 //! `millstream tier restore` and `tier verify`, on the directory store.
 
 mod branches;
+mod credentials;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -27,6 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const TIERED: &str = "-c remote.storage.enable=true -c segment.ms=1";
 const AUTHORIZER: &str = "authorizer.class.name = 'org.apache.kafka.metadata.authorizer.StandardAuthorizer'\n\
     super.users = 'User:ANONYMOUS'\n";
+const BACKUP_KEY: &str = "c2l4dGVlbiBieXRlcyBhbmQgc2l4dGVlbiBtb3JlISE=";
 
 struct Node {
     server: Server,
@@ -173,8 +175,9 @@ fn object(bucket: &TestDir, offset: i64, suffix: &str) -> PathBuf {
 #[ignore = "slow"]
 fn a_cluster_is_restored_with_everything_that_was_copied_or_backed_up() {
     let bucket = TestDir::new("bucket");
-    let old = Node::new(1, &bucket, AUTHORIZER).started();
-    let new = Node::new(7, &bucket, AUTHORIZER);
+    let settings = format!("{AUTHORIZER}tier_backup_key = '{BACKUP_KEY}'\n");
+    let old = Node::new(1, &bucket, &settings).started();
+    let new = Node::new(7, &bucket, &settings);
     old.ok(&format!("topic create orders gone -p 2 {TIERED}"));
     old.ok("topic create plain");
     // Backups start before the first copy.
@@ -220,7 +223,7 @@ fn a_cluster_is_restored_with_everything_that_was_copied_or_backed_up() {
     new.server.start_again();
     assert_eq!(new.committed_values("orders"), "a b c d ");
 
-    let third = Node::new(1, &bucket, AUTHORIZER);
+    let third = Node::new(1, &bucket, &settings);
     third.await_plan(&["orders\t0\t1\t6\t"]);
     new.server.kill();
     third.restore("");

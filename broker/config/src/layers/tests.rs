@@ -343,6 +343,8 @@ fn offline_configuration_reads_neither_providers_nor_the_jaas_file() {
         load_with(&provided, &[], &offline).unwrap().unresolved,
         ["sasl.jaas.config", "log.roll.hours"]
     );
+    let tiered = "remote.log.storage.system.enable=true\nrsm.config.storage.root=/tier";
+    load_with(&format!("{provided}\n{tiered}\ntier_backup_key=${{file:/missing:d}}"), &[], &offline).unwrap();
     let needed = format!("{provided}\nlisteners=SAFE://0.0.0.0:1\nadvertised.listeners=${{file:/missing:c}}");
     assert!(output(load_with(&needed, &[], &offline)).ends_with("pass the value with --set"));
 }

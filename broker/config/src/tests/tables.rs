@@ -204,7 +204,7 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
         _ if name.ends_with("delivery.count.limit") => "7",
         _ if name.ends_with("record.locks") => "3000",
         _ if name.ends_with("lock.duration.ms") => "40000",
-        ("auto_balance" | "auto_balance_load" | "http_tls" | "http_login", _) => "true",
+        ("auto_balance" | "auto_balance_load" | "http_tls" | "http_login" | "http_public_names", _) => "true",
         ("remote.log.storage.system.enable" | "follower.fetch.last.tiered.offset.enable", _) => "true",
         ("console" | "console_writes", _) => "true",
         ("schema_registry_threads", _) => "7",
@@ -343,7 +343,8 @@ fn tiering_settings_change_the_configuration() {
     let enabled = "remote.log.storage.system.enable = true";
     let all =
         OWN_SETTINGS.iter().map(|own| &own.setting).chain(broker_settings::all().map(|row| &row.setting));
-    let numbers = all.filter(|it| it.standing == SupportLevel::Honoured && it.kind != SettingKind::String);
+    let is_text = |it: &Setting| matches!(it.kind, SettingKind::String | SettingKind::Password);
+    let numbers = all.filter(|it| it.standing == SupportLevel::Honoured && !is_text(it));
     for Setting { name, .. } in numbers.filter(|it| needs_tiering(it.name)) {
         assert_ne!(shown(&format!("{enabled}\n{name} = 7")), shown(enabled), "{name}");
     }

@@ -85,6 +85,18 @@ fn access_keys_are_never_shown() {
 }
 
 #[test]
+fn the_backup_key_is_checked_and_never_shown() {
+    let with_key =
+        |key: &str| load(&format!("{RSM_CONFIG_STORAGE_ROOT}=/tier"), &[("MILLSTREAM_TIER_BACKUP_KEY", key)]);
+    let error = with_key("hidden").unwrap_err();
+    assert!(error.contains("32 bytes in Base64") && !error.contains("hidden"), "{error}");
+    let config = with_key(&format!("{}A=", "geheim".repeat(7))).unwrap();
+    assert!(config.tiering.as_ref().unwrap().backup_key.is_some());
+    let shown = (describe::offline(&config), disclosure::settings(&config), &config.tiering);
+    assert!(!format!("{shown:?}").contains("geheim"));
+}
+
+#[test]
 fn the_metadata_topic_is_replicated_like_the_offsets_topic() {
     let factor = |settings: &str, brokers| {
         let config = load(&format!("{RSM_CONFIG_STORAGE_ROOT}=/tier {settings}"), &[]).unwrap();

@@ -3,8 +3,16 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use subtle::ConstantTimeEq;
 
-use super::settings::Users;
+use super::Mechanism;
+use super::settings::{Sasl, Users};
 use super::step::{AuthFailure, Authenticated};
+
+impl Sasl {
+    /// Whether the listener would accept this password with PLAIN.
+    pub fn has_plain_password(&self, user: &str, password: &str) -> bool {
+        self.mechanisms.contains(&Mechanism::Plain) && verify(&response(user, password), &self.users).is_ok()
+    }
+}
 
 /// Builds a client's initial response, with an empty authorization id.
 pub(crate) fn response(user: &str, password: &str) -> Vec<u8> {

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use cluster::access::CertificateNames;
+use rustls::pki_types::CertificateDer;
 
+use super::subject;
 use crate::secret::Secret;
 
 /// One side's key store, trust store and protocol options.
@@ -78,6 +80,11 @@ impl SslSettings {
             checks_host_name: get("ssl.endpoint.identification.algorithm").is_some(),
             names: CertificateNames::parse(&rules).map_err(|message| (RULES, message))?,
         })
+    }
+
+    /// The user that a verified client certificate stands for.
+    pub fn user_of(&self, certificate: &CertificateDer<'_>) -> Result<String, String> {
+        self.names.map(&subject(certificate)?)
     }
 
     /// A store is given as a file or as inline text. If a listener uses one form and the general settings the

@@ -8,6 +8,22 @@ pub(crate) fn escape_label_value(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
+/// The names and the unescaped values in a list of labels, such as `a="1",b="2"`.
+pub(crate) fn parse_labels(mut text: &str) -> impl Iterator<Item = (&str, String)> {
+    std::iter::from_fn(move || {
+        let (name, rest) = text.trim_start_matches(',').split_once("=\"")?;
+        let (mut chars, mut value) = (rest.chars(), String::new());
+        while let Some(char) = chars.next().filter(|it| *it != '"') {
+            value.push(match char {
+                '\\' => chars.next().map(|it| if it == 'n' { '\n' } else { it })?,
+                char => char,
+            });
+        }
+        text = chars.as_str();
+        Some((name, value))
+    })
+}
+
 /// Converts `text` to a metric or label name: `org.apache.kafka.x` becomes `org_apache_kafka_x`. Empty if no
 /// valid character remains. Leading underscores are removed, because Prometheus reserves names that start
 /// with two.
@@ -36,6 +52,13 @@ mod tests {
         ] {
             assert_eq!(name(text), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn no_value_passes_for_another_label() {
+        let values = ["", "x\",topic=\"y", ",topic=", "\\", "a\nb \\n"];
+        let labels = values.map(|it| format!("a=\"{}\"", escape_label_value(it))).join(",");
+        assert_eq!(Vec::from_iter(parse_labels(&labels)), values.map(|it| ("a", it.to_owned())));
     }
 
     #[test]

@@ -113,6 +113,8 @@ pub(crate) enum Source {
     /// Whether all cores respond and are ready.
     Readiness,
     Build,
+    /// The number of series that the caller may not see.
+    Hidden,
     Process(fn(&ProcessMetrics) -> Option<Number>),
 }
 
@@ -160,6 +162,7 @@ impl Source {
             | Self::ControllerHistogram(..)
             | Self::Scrub(_)
             | Self::Readiness
+            | Self::Hidden
             | Self::Process(_) => &[],
         }
     }

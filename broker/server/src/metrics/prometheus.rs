@@ -10,23 +10,30 @@ use super::scrape::Scrape;
 use super::state::COMMIT_MODES;
 use crate::metrics::clients::Series;
 use crate::metrics::controller::ControllerState;
-use crate::metrics::exposition::escape_label_value;
+use crate::metrics::exposition::{escape_label_value, parse_labels};
 use crate::metrics::groups::CommittedOffset;
 use crate::metrics::histogram::{Buckets, Histogram, PHASE};
 use crate::metrics::metric::Number::{self, Float, Integer, Signed};
 use crate::metrics::metric::{Kind, Metric, NodeSource, Source};
 use crate::metrics::node::NodeMetrics;
+use crate::metrics::viewer::Viewer;
 use crate::metrics::{Snapshot, registry};
 use crate::version::IS_OPTIMIZED;
 
-pub fn encode(scrape: &Scrape) -> String {
-    let mut out = String::new();
+pub fn encode(scrape: &Scrape, viewer: &Viewer) -> String {
+    let is_visible = |it: &&Series| match viewer {
+        Viewer::Unrestricted => true,
+        _ => parse_labels(&it.labels).all(|(label, value)| viewer.may_see(label, &value)),
+    };
+    let clients = scrape.responsive_cores().flat_map(|(_, snapshot)| &snapshot.state.clients.pushed);
+    let (pushed, hidden): (Vec<_>, Vec<_>) = clients.flat_map(|series| series.iter()).partition(is_visible);
+    let (mut out, mut hidden) = (String::new(), hidden.len() as u64);
     for metric in registry::all() {
         let name = metric.family();
         write_family_header(&mut out, &name, metric.kind, metric.help);
-        FamilyWriter { out: &mut out, name, metric }.write(scrape);
+        FamilyWriter { out: &mut out, name, metric, viewer, hidden: &mut hidden }.write(scrape);
     }
-    write_client_metrics(&mut out, scrape);
+    write_client_metrics(&mut out, &pushed);
     out.push_str("# EOF\n");
     out
 }
@@ -66,6 +73,9 @@ struct FamilyWriter<'a> {
     out: &'a mut String,
     name: String,
     metric: &'a Metric,
+    viewer: &'a Viewer,
+    /// The series of all families so far that the viewer may not see.
+    hidden: &'a mut u64,
 }
 
 impl FamilyWriter<'_> {
@@ -119,6 +129,7 @@ impl FamilyWriter<'_> {
                 self.write_sample(&[env!("CARGO_PKG_VERSION"), &IS_OPTIMIZED.to_string()], Some(Integer(1)));
             }
             Source::Findings => self.write_findings(scrape),
+            Source::Hidden => self.write_sample(&[], Some(Integer(*self.hidden))),
             Source::Process(read) => self.write_sample(&[], read(&scrape.process)),
             _ => scrape.responsive_cores().for_each(|(core, it)| self.write_core(&core.to_string(), it)),
         }
@@ -244,7 +255,7 @@ impl FamilyWriter<'_> {
     /// Writes nothing if the value is unknown.
     fn write_sample(&mut self, label_values: &[&str], value: Option<Number>) {
         let Some(value) = value else { return };
-        let labels = self.format_labels(label_values);
+        let Some(labels) = self.visible_labels(label_values) else { return };
         let _ = write!(self.out, "{}{}", self.name, self.metric.kind.suffix());
         if !labels.is_empty() {
             let _ = write!(self.out, "{{{labels}}}");
@@ -262,7 +273,7 @@ impl FamilyWriter<'_> {
         buckets: &Buckets,
         histogram: &Histogram<N>,
     ) {
-        let labels = self.format_labels(label_values);
+        let Some(labels) = self.visible_labels(label_values) else { return };
         let Self { out, name, .. } = self;
         let scaled = |value: u128| format_float(value as f64 / buckets.scale);
         let (separator, braced) =
@@ -277,19 +288,23 @@ impl FamilyWriter<'_> {
     }
 
     /// Pairs the values with the metric's label names, and escapes them, because clients choose some of them.
-    fn format_labels(&self, values: &[&str]) -> String {
+    /// Counts the series instead if the viewer may not see it.
+    fn visible_labels(&mut self, values: &[&str]) -> Option<String> {
         let names = self.metric.source.labels();
         debug_assert_eq!(names.len(), values.len(), "every label of {} needs a value", self.name);
+        if !names.iter().zip(values).all(|(name, value)| self.viewer.may_see(name, value)) {
+            *self.hidden += 1;
+            return None;
+        }
         let label = |(name, value): (&&str, &&str)| format!("{name}=\"{}\"", escape_label_value(value));
-        names.iter().zip(values).map(label).collect::<Vec<_>>().join(",")
+        Some(names.iter().zip(values).map(label).collect::<Vec<_>>().join(","))
     }
 }
 
 /// Writes the metrics that clients have pushed (KIP-714), under the clients' own metric names.
-fn write_client_metrics(out: &mut String, scrape: &Scrape) {
+fn write_client_metrics(out: &mut String, pushed: &[&Series]) {
     let mut families = BTreeMap::<&str, Vec<&Series>>::new();
-    let pushed = scrape.responsive_cores().flat_map(|(_, snapshot)| &snapshot.state.clients.pushed);
-    for series in pushed.flat_map(|series| series.iter()) {
+    for series in pushed {
         families.entry(&series.name).or_default().push(series);
     }
     for (name, all) in &families {

@@ -18,7 +18,8 @@ push (KIP-714) follow under their own names.
 Most metrics have one series per core, so that uneven load is visible. Sum over the label `core` to get the
 broker's total, or take the maximum for a percentage or a 0/1 flag. A core that does not respond within five
 seconds is missing from that scrape, and so are the metrics that combine all cores, such as those by topic.
-A value that is unknown is absent, never 0.
+A value that is unknown is absent, never 0. With an authorizer, a series that names a topic, group, user or
+client [needs a login](../operate/security.md#http-endpoints).
 
 Each broker gives up to `topic_metrics_max` topics series of their own, and sums the rest under
 `topic=\"(other)\"`. It takes the topics that exist at its first scrape in the order of their names, and later
@@ -99,6 +100,7 @@ const TESTS: &[&str] = &[
     include_str!("../../../simulator/src/three_brokers/tests/tiering/expiry.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/tiering/status.rs"),
     include_str!("prometheus/tests/load.rs"),
+    include_str!("prometheus/tests/visibility.rs"),
 ];
 
 /// A test selects samples with a string that starts with their name, without the prefix.

@@ -12,9 +12,9 @@ use super::metric::NodeSource::{Follower, Listener, Phases, Single, Software, Us
 use super::metric::Number::{Float, Integer, Signed};
 use super::metric::Source::{
     self, AnyCore, Api, ApiErrors, ApiHistogram, Build, CommitMode, Controller, ControllerHistogram, Core,
-    CoreHistogram, CoreIfKnown, Findings, Gateway, GroupState, LogDir, MemoryUse, Node, Offset, Process,
-    QuorumRole, Quota, Readiness, Scrub, ShareGroup, Tier, TierErrors, TierGauge, TierPartition, TierSum,
-    Topic, VoterLag,
+    CoreHistogram, CoreIfKnown, Findings, Gateway, GroupState, Hidden, LogDir, MemoryUse, Node, Offset,
+    Process, QuorumRole, Quota, Readiness, Scrub, ShareGroup, Tier, TierErrors, TierGauge, TierPartition,
+    TierSum, Topic, VoterLag,
 };
 use super::metric::{Kind, Metric, PREFIX};
 
@@ -42,6 +42,8 @@ pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("REST proxy and registry port", GATEWAYS),
     ("Client telemetry", TELEMETRY),
     ("Process", PROCESS),
+    // Order: last, because it counts what the others have left out.
+    ("Access control", ACCESS),
 ];
 
 /// A file can have several findings.
@@ -651,4 +653,11 @@ const PROCESS: &[Metric] = &[
         "The limit of open file descriptors."),
     gauge("process_start_time_seconds", Process(|it| it.start_time_seconds.map(Float)),
         "When the process started, in seconds since the Unix epoch."),
+];
+
+#[rustfmt::skip]
+const ACCESS: &[Metric] = &[
+    gauge("hidden_series", Hidden,
+        "Series that this response omits, because they name a topic, group, user or client that the caller \
+         may not describe."),
 ];

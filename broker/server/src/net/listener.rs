@@ -22,7 +22,6 @@ use crate::connections::{Caller, CallerState, ClientInfo, Connection, Identity};
 use crate::shard::{Shard, current_shard};
 use reactor::timeout::with_timeout;
 use security::tls::conn::{Session, Tls};
-use security::tls::subject;
 
 /// How long the kernel may take to release the port of a killed process: some milliseconds, or seconds on an
 /// overloaded machine.
@@ -241,8 +240,7 @@ async fn handshake_and_serve(
         if !shard.context.config.listeners[index].protocol.uses_sasl()
             && let Some(certificate) = tls.certificate()
         {
-            let subject = subject(&certificate).map_err(io::Error::other)?;
-            let user = key.settings.names.map(&subject).map_err(io::Error::other)?;
+            let user = key.settings.user_of(&certificate).map_err(io::Error::other)?;
             client.identity.principal = Arc::new(Principal::user(user));
             client.identity.user = crate::fair_work::user_of(&client.identity.principal);
         }

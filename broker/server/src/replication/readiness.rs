@@ -20,11 +20,10 @@ pub enum NotReady {
     /// The node has no metadata yet, or accepts no clients yet.
     Starting,
     Fenced,
-    /// The number of replicas outside the ISR, and one of them.
+    /// The number of replicas outside the ISR, and one of them unless ACLs may hide its name.
     CatchingUp {
         replicas: usize,
-        topic: Arc<str>,
-        partition: i32,
+        example: Option<(Arc<str>, i32)>,
     },
     /// The disk of this data directory hangs.
     HungDisk(PathBuf),
@@ -113,7 +112,8 @@ impl Readiness {
             }
             is_awaited
         });
-        first.map_or(Ok(()), |(topic, partition)| Err(NotReady::CatchingUp { replicas, topic, partition }))
+        let example = first.filter(|_| self.context.config.has_public_names());
+        if replicas == 0 { Ok(()) } else { Err(NotReady::CatchingUp { replicas, example }) }
     }
 }
 
@@ -126,9 +126,10 @@ pub fn explain(reasons: &[NotReady]) -> Option<String> {
         NotReady::Starting => "the node is starting, or waits for the metadata quorum".to_owned(),
         NotReady::HungDisk(path) => format!("the disk of {} hangs", path.display()),
         NotReady::Fenced => "the controller has not unfenced this broker".to_owned(),
-        NotReady::CatchingUp { topic, partition, .. } => {
+        NotReady::CatchingUp { example, .. } => {
             let replicas: usize = reasons.iter().map(behind).sum();
-            format!("replicas that have not rejoined the ISR: {replicas}, such as {topic}-{partition}")
+            let example = example.as_ref().map(|(topic, partition)| format!(", such as {topic}-{partition}"));
+            format!("replicas that have not rejoined the ISR: {replicas}{}", example.unwrap_or_default())
         }
     })
 }

@@ -22,7 +22,7 @@ use tiering::backup::{Descent, Lineage, Revision, Subject};
 use tiering::metadata::METADATA_TOPIC;
 use tiering::store::{Store, StoreError};
 
-use super::cluster_backup::{self, Header};
+use super::cluster_backup::{Contents, Header};
 use super::error::TaskError;
 use super::ownership::Ownership;
 use super::status::{Operation, TierStatus};
@@ -197,9 +197,9 @@ impl BackupWriter {
         }
         let image = self.context.image.borrow().clone();
         let (offset, header) = (image.offset, Header::new(&image, &self.context.config, host().wall_ms()));
-        let (hash, records) = offload_to(Pool::Worker, move || {
-            let records = cluster_backup::records(&image);
-            (BuildHasherDefault::<DefaultHasher>::default().hash_one(&records), records)
+        let (hash, contents) = offload_to(Pool::Worker, move || {
+            let contents = Contents::of(&image);
+            (BuildHasherDefault::<DefaultHasher>::default().hash_one(&contents), contents)
         })
         .await;
         if last.is_some_and(|(_, last_hash)| last_hash == hash) {
@@ -220,8 +220,8 @@ impl BackupWriter {
         }
         let revision =
             self.outrank(&mut lineage, descent, leader, Revision { epoch: leader.epoch, offset }).await?;
-        let bytes =
-            offload_to(Pool::Worker, move || cluster_backup::encode(revision, &header, records)).await;
+        let key = self.context.config.tiering.as_ref().and_then(|it| it.backup_key.clone());
+        let bytes = offload_to(Pool::Worker, move || contents.encode(revision, header, key.as_ref())).await;
         self.write(&lineage, revision, bytes, stored).await?;
         self.settle(&lineage).await?;
         Ok(Some((offset, hash)))

@@ -1,7 +1,11 @@
 //! The backup of a cluster's metadata. The first entry's value is a header in JSON, and the others are KRaft
 //! records. Keys are empty.
+//!
+//! No secret is stored in clear text. Delegation tokens and password configs are omitted. SCRAM credentials
+//! are encrypted or omitted too, and are in the header, where earlier versions ignore them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::iter::once;
 
 use bytes::Bytes;
@@ -11,7 +15,7 @@ use cluster::metadata::{Image, MetadataRecord, ResourceKind};
 use config::{Config, groups_claims};
 use protocol::messages::ConfigRecord;
 use serde::{Deserialize, Serialize};
-use tiering::backup::{Backup, Revision};
+use tiering::backup::{Backup, BackupKey, Revision};
 
 pub struct ClusterBackup {
     pub header: Header,
@@ -37,6 +41,24 @@ pub struct Header {
     /// They identify the branch of the metadata log. Backups of 0.2.0 have none.
     #[serde(default)]
     pub brokers: BTreeMap<i32, Registration>,
+    /// Backups up to 0.4.0 have the credentials among their records instead.
+    #[serde(default)]
+    pub scram: ScramUsers,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ScramUsers {
+    /// With the codes of their mechanisms.
+    pub names: BTreeSet<(String, i8)>,
+    /// The records of the credentials, as a [`Backup`] of their own. `None` without a key or without users.
+    pub encrypted: Option<String>,
+}
+
+/// The encoded records that are of use to a cluster with other nodes.
+#[derive(Default, Hash)]
+pub(super) struct Contents {
+    records: Vec<Bytes>,
+    credentials: BTreeMap<(String, i8), Bytes>,
 }
 
 /// One run of a broker.
@@ -69,10 +91,11 @@ impl Header {
             oauth_groups_claim: config.oauth_groups_claim.clone(),
             listener_groups_claims: groups_claims::of_listeners(&config.values),
             brokers: registrations(image, config.node_id),
+            scram: ScramUsers::default(),
         }
     }
 
-    pub(super) fn decode(backup: &Backup) -> Result<Self, Box<dyn std::error::Error>> {
+    pub(super) fn decode(backup: &Backup) -> Result<Self, Box<dyn Error>> {
         let (_, header) = backup.entries.first().ok_or("it has no header")?;
         Ok(json::from_slice(header)?)
     }
@@ -112,7 +135,7 @@ impl Authorization {
 }
 
 impl ClusterBackup {
-    pub fn decode(backup: &Backup) -> Result<Self, Box<dyn std::error::Error>> {
+    pub fn decode(backup: &Backup) -> Result<Self, Box<dyn Error>> {
         let header = Header::decode(backup)?;
         let mut image = Image::new(&header.cluster_id);
         for (_, record) in &backup.entries[1..] {
@@ -120,24 +143,49 @@ impl ClusterBackup {
         }
         Ok(Self { header, image })
     }
+
+    /// Adds the encrypted credentials to the image. Returns false if it is not their key.
+    pub fn decrypt_credentials(&mut self, key: &BackupKey) -> Result<bool, Box<dyn Error>> {
+        let Some(text) = &self.header.scram.encrypted else { return Ok(true) };
+        let Some(bytes) = key.decrypt(text, &self.header.cluster_id) else { return Ok(false) };
+        let backup = Backup::decode(bytes.into())?;
+        for (_, record) in &backup.entries {
+            self.image.apply(&MetadataRecord::from_bytes(record)?, backup.revision.offset)?;
+        }
+        Ok(true)
+    }
 }
 
-/// Encodes the records that are of use to a cluster with other nodes.
-pub(super) fn records(image: &Image) -> Vec<Bytes> {
-    let portable = image.records().filter(|record| match record {
-        MetadataRecord::RegisterBroker(_)
-        | MetadataRecord::RegisterController(_)
-        | MetadataRecord::DelegationToken(_) => false,
-        MetadataRecord::Config(config) => is_portable(config),
-        _ => true,
-    });
-    portable.map(|record| record.to_bytes()).collect()
-}
+impl Contents {
+    pub(super) fn of(image: &Image) -> Self {
+        let mut contents = Self::default();
+        for record in image.records() {
+            match &record {
+                MetadataRecord::RegisterBroker(_)
+                | MetadataRecord::RegisterController(_)
+                | MetadataRecord::DelegationToken(_) => {}
+                MetadataRecord::Config(config) if !is_portable(config) => {}
+                MetadataRecord::UserScramCredential(it) => {
+                    contents.credentials.insert((it.name.clone(), it.mechanism), record.to_bytes());
+                }
+                _ => contents.records.push(record.to_bytes()),
+            }
+        }
+        contents
+    }
 
-pub(super) fn encode(revision: Revision, header: &Header, records: Vec<Bytes>) -> Bytes {
-    let header = serde_json::to_vec(header).expect("the header has only plain values");
-    let entries = once(header.into()).chain(records).map(|value| (Bytes::new(), value)).collect();
-    Backup { revision, entries }.encode()
+    pub(super) fn encode(self, revision: Revision, mut header: Header, key: Option<&BackupKey>) -> Bytes {
+        let encode = |values: Vec<Bytes>| {
+            Backup { revision, entries: values.into_iter().map(|value| (Bytes::new(), value)).collect() }
+                .encode()
+        };
+        let (names, credentials): (BTreeSet<_>, _) = self.credentials.into_iter().unzip();
+        let key = key.filter(|_| !names.is_empty());
+        let encrypted = key.map(|key| key.encrypt(&encode(credentials), &header.cluster_id));
+        header.scram = ScramUsers { names, encrypted };
+        let header = serde_json::to_vec(&header).expect("the header has only plain values");
+        encode(once(header.into()).chain(self.records).collect())
+    }
 }
 
 /// Excludes the state of reassignments, the settings of single brokers, and any that may be secret.

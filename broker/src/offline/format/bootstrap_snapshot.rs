@@ -25,7 +25,7 @@ use crate::process::data_dirs::OWNER_ONLY;
 
 /// A user from `--add-scram`, such as `SCRAM-SHA-256=[name=alice,password=secret]`.
 #[derive(Clone)]
-pub(super) struct User {
+pub(crate) struct User {
     name: String,
     hash: Hash,
     credential: Credential,
@@ -33,8 +33,12 @@ pub(super) struct User {
 
 const ITERATIONS_MAX: u32 = 16_384;
 
-/// Parses the value of `--add-scram`.
-pub(super) fn user(text: &str) -> Result<User, String> {
+/// Parses the values of `--add-scram`, instead of clap, whose error message would echo the password.
+pub(crate) fn users(texts: &[String]) -> Result<Vec<User>, Failure> {
+    texts.iter().map(|text| user(text).map_err(|why| Failure::usage(format!("--add-scram: {why}")))).collect()
+}
+
+fn user(text: &str) -> Result<User, String> {
     let mut random = [0; _];
     getrandom(&mut random, GetRandomFlags::empty()).map_err(|error| error.to_string())?;
     User::parse(text, salt(random))
@@ -67,7 +71,7 @@ impl User {
         Ok(Self { name, hash, credential: Credential::from_password(hash, &password, salt, iterations) })
     }
 
-    fn record(&self) -> MetadataRecord {
+    pub(crate) fn record(&self) -> MetadataRecord {
         let Credential { salt, iterations, stored_key, server_key } = self.credential.clone();
         MetadataRecord::UserScramCredential(UserScramCredentialRecord {
             name: self.name.clone(),
@@ -88,8 +92,9 @@ pub(super) fn write(dir: &Path, quorum: &InitialQuorum, users: &[User]) -> Resul
     let now_ms =
         SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |it| it.as_millis() as i64);
     let bytes = quorum.snapshot(&users.iter().map(User::record).collect::<Vec<_>>(), now_ms);
-    let created = DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(&metadata_dir);
+    let created = DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(dir);
     let written = created.and_then(|()| {
+        std::fs::create_dir_all(&metadata_dir)?;
         let mut file = File::create(dir.join(BOOTSTRAP_SNAPSHOT.path()))?;
         file.write_all(&bytes)?;
         file.sync_all()?;

@@ -15,10 +15,11 @@ use tiering::restore::Branch;
 use tiering::store::service::block_on;
 
 use super::{NodeFlags, name_of, store_failure};
-use crate::offline::format::random_id;
+use crate::offline::format::{bootstrap_snapshot, random_id};
 
 mod branches;
 mod bucket;
+mod credentials;
 mod directories;
 mod logs;
 mod plan;
@@ -40,11 +41,12 @@ command again.
 Topics keep their IDs, and records their offsets. Topic, group and cluster-wide configs are restored. A \
 partition ends before its newest segments if they lack their manifests; `millstream tier verify` finds that \
 while the old cluster runs. With --force, a log starts after a leading gap. --as-of fails if no backup is \
-that old.
+that old. SCRAM credentials are restored only with the old cluster's tier_backup_key.
 
 Examples:
   millstream tier restore --config /etc/millstream/broker.toml --dry-run
-  millstream tier restore --config /etc/millstream/broker.toml --yes")]
+  millstream tier restore --config /etc/millstream/broker.toml --yes
+  millstream tier restore --config /etc/millstream/broker.toml --add-scram 'SCRAM-SHA-512=[name=admin,password=x]'")]
 #[group(id = "restore")]
 pub(super) struct Arguments {
     #[command(flatten)]
@@ -68,6 +70,12 @@ pub(super) struct Arguments {
     /// Restore although this node would allow requests that the old cluster denied
     #[arg(long)]
     allow_weaker_authorization: bool,
+    /// Give a SCRAM user a new credential, whether or not the backup has one; may be repeated
+    #[arg(long, value_name = "MECHANISM=[name=USER,password=PASSWORD]")]
+    add_scram: Vec<String>,
+    /// Restore without the encrypted credentials if tier_backup_key is not set or is wrong
+    #[arg(long)]
+    without_backup_key: bool,
     #[command(flatten)]
     consent: Consent,
 }
@@ -81,6 +89,7 @@ enum BranchFlag {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let new_users = bootstrap_snapshot::users(&arguments.add_scram)?;
     let (config, service) = arguments.node.open_store()?;
     let (store, directories) = (service.store(), Directories::of(&config)?);
     if !arguments.consent.dry_run {
@@ -91,7 +100,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let until_ms = until_ms.map_err(|why| Failure::usage(format!("--as-of: {why}")))?;
     let branch =
         if let Some(BranchFlag::Longest) = arguments.branch { Branch::Longest } else { Branch::Latest };
-    let bucket = block_on(Bucket::read(&*store, until_ms, branch, &arguments.backup))?;
+    let mut bucket = block_on(Bucket::read(&*store, until_ms, branch, &arguments.backup))?;
+    if let Some(backup) = &mut bucket.backup {
+        credentials::decrypt(backup, &config, arguments.without_backup_key)?;
+    }
     let last_write_ms = bucket.inventory.last_write_ms;
     let target = Target {
         config: &config,
@@ -99,6 +111,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         metadata_topic_id: random_id()?,
         log_dirs: directories.log_dir_ids(),
         has_unlimited_retention: arguments.unlimited_retention,
+        new_users,
         now_ms: now_ms(),
     };
     let plan = Arc::new(Plan::new(bucket, &target).map_err(Failure::failed)?);
@@ -150,7 +163,7 @@ fn check_accepted(arguments: &Arguments, plan: &Plan, target: &Target<'_>) -> Re
         return Err(Failure::failed("nothing was restored, because of the errors above")
             .hint("correct them, or accept them with --force"));
     }
-    Ok(())
+    credentials::check_access(plan, target.config)
 }
 
 #[allow(clippy::disallowed_methods, reason = "commands run without a reactor")]

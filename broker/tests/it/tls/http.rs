@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use test_broker::commands::run;
+use test_broker::http::Http;
 use test_broker::ports::free_address;
 use test_broker::server::Server;
 
@@ -66,6 +67,34 @@ fn metrics_require_permission_to_describe_the_cluster() {
     ] {
         let stream = session::Stream::new(session::new_connection(&session::client(None)), connect(&address));
         assert_eq!(status(stream, path, credentials), wanted, "{path} as {credentials}");
+    }
+}
+
+#[test]
+fn a_client_certificate_reveals_the_names_that_its_user_may_describe() {
+    let settings = [
+        "http_listen=127.0.0.1:0",
+        "http_tls=true",
+        &format!("listener.name.http.ssl.keystore.location={}", key("server.pem")),
+        &format!("listener.name.http.ssl.truststore.location={}", key("ca.pem")),
+        "listener.name.http.ssl.client.auth=requested",
+        "ssl.principal.mapping.rules=RULE:.*CN=([a-z]+),.*/$1/",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+    ];
+    let arguments = Vec::from_iter(settings.iter().flat_map(|it| ["--set", it]));
+    let mut server = Server::start("http-certificate", &arguments);
+    let grant = "acl add --allow-principal User:alice --operation describe --topic payroll";
+    for line in ["topic create payroll mergers", grant] {
+        server.stdout_of(&Vec::from_iter(line.split(' ')), "");
+    }
+    let http = Http::at(&mut server, "metrics");
+    for (certificate, expected) in [(Some("alice.pem"), [true, false]), (None, [false, false])] {
+        let stream =
+            session::Stream::new(session::new_connection(&session::client(certificate)), http.connect());
+        let page = http.send_on(stream, "GET", "/metrics", &serde_json::Value::Null).text();
+        assert!(page.contains("millstream_ready "), "{page}");
+        assert_eq!(["payroll", "mergers"].map(|it| page.contains(it)), expected, "{certificate:?}");
     }
 }
 

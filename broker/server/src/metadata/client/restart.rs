@@ -96,5 +96,5 @@ fn problems(image: &Image, config: &Config, quorum: &QuorumObservation) -> Vec<S
             min_insync_replicas,
         })
     });
-    restart::check(config.node_id, quorum, partitions).problems()
+    restart::check(config.node_id, quorum, partitions).describe(config.has_public_names())
 }

@@ -23,6 +23,7 @@ use crate::metrics::users::{UserBytes, UserTraffic};
 
 mod limits;
 mod load;
+mod visibility;
 
 /// A parsed metric family with its samples: name suffix, labels and value.
 #[derive(Debug, Default)]
@@ -200,6 +201,10 @@ fn busy_snapshot() -> Snapshot {
         tier,
         ..CoreState::default()
     })
+}
+
+fn encode(scrape: &Scrape) -> String {
+    super::encode(scrape, &Viewer::Unrestricted)
 }
 
 fn scrape_of(cores: Vec<Option<Snapshot>>) -> Scrape {

@@ -15,6 +15,7 @@ use tiering::owner::Owner;
 use tiering::restore::RestoredPartition;
 
 use super::bucket::Bucket;
+use crate::offline::format::bootstrap_snapshot::User;
 use crate::offline::recover_quorum::recovery_epoch;
 
 mod image;
@@ -32,6 +33,8 @@ pub(super) struct Target<'a> {
     pub(super) metadata_topic_id: Uuid,
     pub(super) log_dirs: Vec<Uuid>,
     pub(super) has_unlimited_retention: bool,
+    /// Their credentials replace those of the backup.
+    pub(super) new_users: Vec<User>,
     pub(super) now_ms: i64,
 }
 

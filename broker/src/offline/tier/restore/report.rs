@@ -14,6 +14,7 @@ use server::tier::cluster_backup::Authorization;
 use tiering::metadata::METADATA_TOPIC;
 use tiering::restore::RestoredPartition;
 
+use super::credentials;
 use super::plan::{Plan, Target};
 use crate::offline::tier::name_of;
 
@@ -97,12 +98,12 @@ fn table(plan: &Plan) -> Table {
 }
 
 fn contents(plan: &Plan) -> String {
-    let security = &plan.image.security;
+    let (security, old) = (&plan.image.security, plan.backup.iter().map(|it| &it.image.security));
     let counts = [
         (user_topics(plan).filter(|it| plan.selection.topics[&it.name].is_in_backup).count(), "topic"),
         (record_counts(plan, OFFSETS_TOPIC).flatten().sum(), "committed offset"),
         (record_counts(plan, SCHEMAS_TOPIC).flatten().sum(), "schema registry record"),
-        (BTreeSet::from_iter(security.scram.keys().map(|(user, _)| user)).len(), "user"),
+        (BTreeSet::from_iter(old.flat_map(|it| it.scram.keys()).map(|(user, _)| user)).len(), "user"),
         (security.acls.len(), "ACL"),
         (security.quotas.len(), "quota"),
     ];
@@ -133,6 +134,7 @@ fn missing(plan: &Plan) -> Vec<String> {
     lines.extend(
         skipped.map(|(topic, why)| format!("the topic {} with the ID {}: {why}", topic.name, topic.id)),
     );
+    lines.extend(credentials::missing(plan));
     lines.push(
         "share groups, transactional IDs, delegation tokens and the settings of single brokers".to_owned(),
     );

@@ -31,6 +31,7 @@ pub(super) fn build(
     let mut builder = ImageBuilder { image: Image::new(&target.cluster_id), target, leader_epoch };
     builder.add_node()?;
     bucket.backup.iter().try_for_each(|backup| builder.add_all_but_topics(&backup.image))?;
+    target.new_users.iter().try_for_each(|user| builder.add(&user.record()))?;
     builder.skip_producer_ids(bucket)?;
     for topic in selection.topics.values() {
         let settings = builder.settings(topic, bucket.backup.as_ref().filter(|_| topic.is_in_backup));

@@ -54,6 +54,7 @@ fn backup(topics: &[(&str, u64, &str)]) -> Option<ClusterBackup> {
         oauth_groups_claim: String::new(),
         listener_groups_claims: BTreeMap::new(),
         brokers: BTreeMap::new(),
+        scram: Default::default(),
     };
     Some(ClusterBackup { header, image })
 }
@@ -96,6 +97,7 @@ fn plan(bucket: Bucket, has_unlimited_retention: bool) -> Plan {
         metadata_topic_id: id(99),
         log_dirs,
         has_unlimited_retention,
+        new_users: Vec::new(),
         now_ms: 0,
     };
     Plan::new(bucket, &target).unwrap()
