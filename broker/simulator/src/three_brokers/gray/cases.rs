@@ -61,13 +61,14 @@ impl Case {
     }
 }
 
-const GROUPS: [&[Case]; 9] = [
+const GROUPS: [&[Case]; 10] = [
     HANDOVERS,
     MANY_PARTITIONS,
     STOPPED_NODES,
     PAUSED_LEADERS,
     BROKEN_LINKS,
     SLOW_NODES,
+    DEMOTIONS,
     FALSE_ALARMS,
     FLAPPING,
     SETTINGS,
@@ -151,6 +152,30 @@ const SLOW_NODES: &[Case] = &[
     case("backlog", &[Three, Dedicated], Trial::copies_a_backlog),
     case("backlog-below-min-isr", &[Three], Trial::rejoins_after_its_backlog),
     case("throttled", &[Three, Active], Trial::demotes_a_throttled_leader),
+];
+
+/// From a round trip of half a second, the victim first looks silent.
+const DEMOTIONS: &[Case] = &[
+    case("acks-1-link-50", &[Three], |it| it.hands_over_on_a_slow_link(50, 1)),
+    case("acks-1-link-200", &[Three, Active, Five], |it| it.hands_over_on_a_slow_link(200, 1)),
+    case("acks-1-link-600", &[Three, Active], |it| it.hands_over_on_a_slow_link(600, 1)),
+    case("acks-1-link-1000", &[Active, Dedicated], |it| it.hands_over_on_a_slow_link(1000, 1)),
+    case("acks-1-link-2000", &[Three], |it| it.hands_over_on_a_slow_link(2000, 1)),
+    case("acks-1-link-wide", &[Three], |it| it.hands_over_on_a_slow_link(400, 2500)),
+    case("acks-1-slow-sync", &[Three], |it| it.hands_over_under(&SlowSync(vec![it.victim], 60), 3)),
+    case("acks-1-slow-disk", &[Three], |it| {
+        it.suffers(&Delay(links(&[it.victim], &it.all, CONTROLLER_PORT), 300));
+        it.hands_over_under(&SlowSync(vec![it.victim], 60), 3);
+    })
+    .with("broker.session.timeout.ms=9000"),
+    case("acks-1-throttled", &[Three], Trial::hands_over_while_throttled),
+    case("acks-1-cut-controller", &[Dedicated], |it| {
+        it.hands_over_under(&Cut(between(&[it.victim], &[it.controller], ALL_PORTS)), 1)
+    }),
+    case("acks-1-cut-outbound", &[Three], |it| {
+        it.hands_over_under(&Cut(links(&[it.victim], &it.all, ALL_PORTS)), 1)
+    }),
+    case("acks-1-freeze", &[Three, Active], Trial::replaces_a_frozen_leader_of_acks_1),
 ];
 
 const FALSE_ALARMS: &[Case] = &[
@@ -259,6 +284,12 @@ mod tests {
     #[ignore = "slow"]
     fn a_slow_node_does_not_set_the_latency() {
         check(SLOW_NODES);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_leader_that_runs_is_replaced_without_loss() {
+        check(DEMOTIONS);
     }
 
     #[test]

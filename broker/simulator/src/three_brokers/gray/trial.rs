@@ -18,6 +18,7 @@ use crate::topology::{Layout, Topology, Voters};
 use crate::world::World;
 
 mod coordinators;
+mod demotions;
 mod leader_changes;
 mod paused_leader;
 

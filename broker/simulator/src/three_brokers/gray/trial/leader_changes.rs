@@ -192,7 +192,7 @@ impl Trial {
         self.expect(name, writer.rounds.take_longest_ms(self.run.world.now_ns()), ..=limit_ms);
     }
 
-    fn await_rounds(&self, writer: &WideWriter, count: u64) {
+    pub(super) fn await_rounds(&self, writer: &WideWriter, count: u64) {
         let awaited = writer.rounds.count() + count;
         assert!(
             self.run.world.run_until(TIMEOUT, || writer.rounds.count() >= awaited),
