@@ -70,9 +70,10 @@ pub use create_delegation_token::CreateDelegationToken;
 pub use create_partitions::CreatePartitions;
 pub use create_topics::CreateTopics;
 pub use delete_topics::DeleteTopics;
+#[doc(hidden)]
+pub use demote_broker::Sanctioned;
 use dir_placement::DirPlacement;
 pub use fence_broker::BrokerEpoch;
-#[doc(hidden)]
 pub use handovers::SteppedElection;
 pub use log_reports::{Integrity, LogReports};
 pub use register_broker::RegisterBroker;

@@ -4,6 +4,7 @@
 //! Both count time in ticks, and discard their evidence after a late one, so a node that was itself paused
 //! accuses nobody. They share their [`thresholds`] and building blocks with the timing of replicas.
 
+use protocol::ids::Uuid;
 use protocol::messages::peer_health_response::PeerFinding;
 
 use crate::metadata::features::PEER_HEALTH;
@@ -25,6 +26,9 @@ pub use lease::{LeaderLease, LeaseTick};
 pub use pauses::{PauseDetector, Tick};
 pub(crate) use usual_delay::UsualDelay;
 pub use witness::{Outcome, Target, Witness};
+
+/// In a list of topics, this id stands for all.
+pub const ALL_TOPICS: Uuid = Uuid::ZERO;
 
 /// Something that is wrong with a node, or with the link to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use cluster::health::LeaderLease;
 use cluster::metadata::MetadataRecord;
 use cluster::replication::IsrProposal;
+use protocol::ids::Uuid;
 use reactor::host;
 use storage::Error;
 use storage::disk::{Class, LocalFuture};
@@ -136,6 +137,10 @@ impl ClusterHooks for Replication {
 
     fn leader_lease(&self) -> LeaderLease {
         self.lease.borrow().get()
+    }
+
+    fn record_acks_1(&self, topic: Uuid) {
+        self.announce_acks_1(topic);
     }
 
     fn replica_timing(&self) -> &ReplicaTiming {

@@ -13,6 +13,8 @@ pub struct PeerHealthRequest {
     pub peers: Vec<ObservedPeer>,
     /// Tag 0.
     pub cluster_id: Option<String>,
+    /// Tag 1.
+    pub is_receiver_sick: bool,
 }
 
 impl Default for PeerHealthRequest {
@@ -25,6 +27,7 @@ impl Default for PeerHealthRequest {
             leaders: Vec::new(),
             peers: Vec::new(),
             cluster_id: None,
+            is_receiver_sick: false,
         }
     }
 }
@@ -47,6 +50,7 @@ impl Message for PeerHealthRequest {
         for _ in 0..r.tag_count()? {
             match r.tag()? {
                 (0, _) => it.cluster_id = r.nullable_string(true)?,
+                (1, _) => it.is_receiver_sick = r.bool()?,
                 (_, bytes) => r.skip(bytes)?,
             }
         }
@@ -64,10 +68,16 @@ impl Message for PeerHealthRequest {
         w.array_len(Some(self.peers.len()), true)?;
         for it in &self.peers { it.write(w, version)?; }
         let has_cluster_id = self.cluster_id.is_some();
-        w.unsigned_varint(u32::from(has_cluster_id));
+        let has_is_receiver_sick = self.is_receiver_sick;
+        w.unsigned_varint(u32::from(has_cluster_id) + u32::from(has_is_receiver_sick));
         if has_cluster_id {
             let start = w.begin_tag(0);
             w.nullable_string(self.cluster_id.as_deref(), true)?;
+            w.end_tag(start)?;
+        }
+        if has_is_receiver_sick {
+            let start = w.begin_tag(1);
+            w.bool(self.is_receiver_sick);
             w.end_tag(start)?;
         }
         Ok(())
@@ -111,6 +121,8 @@ pub struct ObservedPeer {
     pub broker_id: i32,
     pub broker_epoch: i64,
     pub state: i8,
+    /// Tag 0.
+    pub acks_one_topics: Vec<Uuid>,
 }
 
 impl ObservedPeer {
@@ -119,7 +131,12 @@ impl ObservedPeer {
         it.broker_id = r.i32()?;
         it.broker_epoch = r.i64()?;
         it.state = r.i8()?;
-        r.skip_tags()?;
+        for _ in 0..r.tag_count()? {
+            match r.tag()? {
+                (0, _) => it.acks_one_topics = r.array(true, 16, Reader::uuid)?,
+                (_, bytes) => r.skip(bytes)?,
+            }
+        }
         Ok(it)
     }
 
@@ -127,7 +144,14 @@ impl ObservedPeer {
         w.i32(self.broker_id);
         w.i64(self.broker_epoch);
         w.i8(self.state);
-        w.no_tags();
+        let has_acks_one_topics = !self.acks_one_topics.is_empty();
+        w.unsigned_varint(u32::from(has_acks_one_topics));
+        if has_acks_one_topics {
+            let start = w.begin_tag(0);
+            w.array_len(Some(self.acks_one_topics.len()), true)?;
+            for it in &self.acks_one_topics { w.uuid(*it); }
+            w.end_tag(start)?;
+        }
         Ok(())
     }
 }

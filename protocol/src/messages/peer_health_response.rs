@@ -13,6 +13,8 @@ pub struct PeerHealthResponse {
     pub leaders: Vec<NewLeader>,
     pub judges_nodes: bool,
     pub findings: Vec<PeerFinding>,
+    /// Tag 0.
+    pub acks_one_topics: Vec<Uuid>,
 }
 
 impl Default for PeerHealthResponse {
@@ -26,6 +28,7 @@ impl Default for PeerHealthResponse {
             leaders: Vec::new(),
             judges_nodes: false,
             findings: Vec::new(),
+            acks_one_topics: Vec::new(),
         }
     }
 }
@@ -47,7 +50,12 @@ impl Message for PeerHealthResponse {
         it.leaders = r.array(true, 37, |r| NewLeader::read(r, version))?;
         it.judges_nodes = r.bool()?;
         it.findings = r.array(true, 10, |r| PeerFinding::read(r, version))?;
-        r.skip_tags()?;
+        for _ in 0..r.tag_count()? {
+            match r.tag()? {
+                (0, _) => it.acks_one_topics = r.array(true, 16, Reader::uuid)?,
+                (_, bytes) => r.skip(bytes)?,
+            }
+        }
         Ok(it)
     }
 
@@ -63,7 +71,14 @@ impl Message for PeerHealthResponse {
         w.bool(self.judges_nodes);
         w.array_len(Some(self.findings.len()), true)?;
         for it in &self.findings { it.write(w, version)?; }
-        w.no_tags();
+        let has_acks_one_topics = !self.acks_one_topics.is_empty();
+        w.unsigned_varint(u32::from(has_acks_one_topics));
+        if has_acks_one_topics {
+            let start = w.begin_tag(0);
+            w.array_len(Some(self.acks_one_topics.len()), true)?;
+            for it in &self.acks_one_topics { w.uuid(*it); }
+            w.end_tag(start)?;
+        }
         Ok(())
     }
 

@@ -7,6 +7,8 @@ use crate::message::parts::*;
 pub struct PollHandoversRequest {
     pub broker_id: i32,
     pub broker_epoch: i64,
+    /// Tag 0.
+    pub is_unprepared: bool,
 }
 
 impl Message for PollHandoversRequest {
@@ -20,7 +22,12 @@ impl Message for PollHandoversRequest {
         let mut it = Self::default();
         it.broker_id = r.i32()?;
         it.broker_epoch = r.i64()?;
-        r.skip_tags()?;
+        for _ in 0..r.tag_count()? {
+            match r.tag()? {
+                (0, _) => it.is_unprepared = r.bool()?,
+                (_, bytes) => r.skip(bytes)?,
+            }
+        }
         Ok(it)
     }
 
@@ -28,7 +35,13 @@ impl Message for PollHandoversRequest {
         check_encodable::<Self>(version)?;
         w.i32(self.broker_id);
         w.i64(self.broker_epoch);
-        w.no_tags();
+        let has_is_unprepared = self.is_unprepared;
+        w.unsigned_varint(u32::from(has_is_unprepared));
+        if has_is_unprepared {
+            let start = w.begin_tag(0);
+            w.bool(self.is_unprepared);
+            w.end_tag(start)?;
+        }
         Ok(())
     }
 }

@@ -9,6 +9,8 @@ pub struct PollHandoversResponse {
     pub error_code: i16,
     pub metadata_end_offset: i64,
     pub handovers: Vec<Handover>,
+    /// Tag 0.
+    pub is_demotion: bool,
 }
 
 impl Message for PollHandoversResponse {
@@ -24,7 +26,12 @@ impl Message for PollHandoversResponse {
         it.error_code = r.i16()?;
         it.metadata_end_offset = r.i64()?;
         it.handovers = r.array(true, 25, |r| Handover::read(r, version))?;
-        r.skip_tags()?;
+        for _ in 0..r.tag_count()? {
+            match r.tag()? {
+                (0, _) => it.is_demotion = r.bool()?,
+                (_, bytes) => r.skip(bytes)?,
+            }
+        }
         Ok(it)
     }
 
@@ -35,7 +42,13 @@ impl Message for PollHandoversResponse {
         w.i64(self.metadata_end_offset);
         w.array_len(Some(self.handovers.len()), true)?;
         for it in &self.handovers { it.write(w, version)?; }
-        w.no_tags();
+        let has_is_demotion = self.is_demotion;
+        w.unsigned_varint(u32::from(has_is_demotion));
+        if has_is_demotion {
+            let start = w.begin_tag(0);
+            w.bool(self.is_demotion);
+            w.end_tag(start)?;
+        }
         Ok(())
     }
 

@@ -3,45 +3,75 @@
 use super::election::Elector;
 use super::proposal::{Election, Proposal, except};
 use super::{BrokerEpoch, Controller};
-use crate::health::{Cause, Sanction};
+use crate::health::{ALL_TOPICS, Cause, Sanction};
 use crate::metadata::features::PEER_HEALTH;
 use crate::metadata::{MetadataRecord, NO_LEADER, Partition, Topic};
 
+/// What a sanction has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sanctioned {
+    Fenced,
+    Demoted,
+    /// The broker has yet to lose the leaderships of the deferred topics.
+    AwaitsHandover,
+}
+
 impl Controller {
     /// Fences a silent broker that no ISR needs, and demotes any other: it leaves the partitions that can do
-    /// without it. Those that it only follows are included if it is silent, or if `removes_followers`. Returns
-    /// whether it is fenced.
-    #[doc(hidden)]
+    /// without it. Those that it only follows are included if it is silent, or if `removes_followers`.
     pub fn sanction_into(
         &self,
         sanction: &Sanction,
         removes_followers: bool,
         emit: &mut dyn FnMut(MetadataRecord),
-    ) -> bool {
+    ) -> Sanctioned {
         let Sanction { broker_id, broker_epoch, cause, .. } = *sanction;
         if !self.image.brokers.get(&broker_id).is_some_and(|it| it.epoch == broker_epoch && it.is_active()) {
-            return false;
+            return Sanctioned::Demoted;
         }
-        if cause == Cause::Silent && !self.is_needed_in_isr(broker_id) {
-            return self.fence_broker_into(&BrokerEpoch { broker_id, broker_epoch }, emit).is_ok();
+        let awaits_handover = self.has_deferred_leadership(sanction);
+        if cause == Cause::Silent
+            && !awaits_handover
+            && !self.is_needed_in_isr(broker_id)
+            && self.fence_broker_into(&BrokerEpoch { broker_id, broker_epoch }, emit).is_ok()
+        {
+            return Sanctioned::Fenced;
         }
         // Any other leader would readmit the follower at once.
         let knows_verdicts =
             |id| self.image.brokers.get(&id).is_some_and(|it| it.features.contains_key(PEER_HEALTH.name));
-        let is_affected = |it: &&Partition| {
-            let stays_out = || cause == Cause::Silent || removes_followers && knows_verdicts(it.leader);
-            it.leader == broker_id || it.isr.contains(&broker_id) && stays_out()
-        };
+        let stays_out =
+            |it: &Partition| cause == Cause::Silent || removes_followers && knows_verdicts(it.leader);
         let defaults = self.elector();
         for topic in self.image.topics.iter() {
-            let mut elector = None;
+            let (mut elector, keeps_leader) = (None, is_deferred(topic, sanction));
+            let is_affected = |it: &&Partition| {
+                if it.leader == broker_id {
+                    !keeps_leader
+                } else {
+                    it.isr.contains(&broker_id) && stays_out(it)
+                }
+            };
             let changes = topic.partitions().iter().filter(is_affected).filter_map(|partition| {
                 let elector = elector.get_or_insert_with(|| defaults.for_topic(topic));
                 elector.decide(topic, demotion(elector, partition, sanction)?)
             });
             changes.map(MetadataRecord::PartitionChange).for_each(&mut *emit);
         }
-        false
+        if awaits_handover { Sanctioned::AwaitsHandover } else { Sanctioned::Demoted }
+    }
+
+    fn has_deferred_leadership(&self, sanction: &Sanction) -> bool {
+        let defaults = self.elector();
+        self.image.topics.iter().filter(|it| is_deferred(it, sanction)).any(|topic: &Topic| {
+            let elector = defaults.for_topic(topic);
+            let mut led = topic.partitions().iter().filter(|it| it.leader == sanction.broker_id);
+            // Fencing would elect any successor, even a sick one.
+            led.any(|it| {
+                sanction.cause == Cause::Silent && it.isr.len() > 1
+                    || demotion(&elector, it, sanction).is_some()
+            })
+        })
     }
 
     /// A pause of a second must neither cause an unclean election, nor take a follower from a minimal ISR.
@@ -58,6 +88,10 @@ impl Controller {
             })
         })
     }
+}
+
+fn is_deferred(topic: &Topic, sanction: &Sanction) -> bool {
+    [topic.id, ALL_TOPICS].iter().any(|id| sanction.deferred.contains(id))
 }
 
 fn demotion<'a>(

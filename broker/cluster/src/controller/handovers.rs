@@ -32,7 +32,9 @@ impl Controller {
         let leader = self.image.brokers.get(&before.leader)?;
         let has_successor = change.leader >= 0 && change.leader != leader.id;
         let stays_in_sync = change.isr.as_ref().is_none_or(|isr| isr.contains(&leader.id));
-        let is_planned = stays_in_sync || change.replicas.is_some() || leader.is_in_controlled_shutdown;
+        // A leader gives up a full disk or a damaged log by a change of its directory.
+        let is_moved = change.replicas.is_some() || change.directories.is_some();
+        let is_planned = stays_in_sync || is_moved || leader.is_in_controlled_shutdown;
         let handover = Handover {
             topic_id: change.topic_id,
             partition: before.index,

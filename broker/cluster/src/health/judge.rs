@@ -1,14 +1,15 @@
 //! The active controller's verdicts on the reports of the witnesses. They last for one quorum epoch: every
 //! report is complete, so the next controller reaches them again at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use protocol::ids::Uuid;
 use protocol::messages::PeerHealthRequest;
 use protocol::messages::peer_health_request::ObservedPeer;
 
-use super::thresholds::{MISSING, NOTICE, REPORT_LIFETIME, SILENCE_MAX, TICK, WITNESSES_MIN};
-use super::{Cause, Finding, FlapDamper, PeerState, Tick, takes_part};
+use super::thresholds::{CUT_OFF, MISSING, NOTICE, REPORT_LIFETIME, SILENCE_MAX, TICK, WITNESSES_MIN};
+use super::{ALL_TOPICS, Cause, Finding, FlapDamper, PeerState, Tick, takes_part};
 use crate::metadata::Image;
 
 #[derive(Debug, Default)]
@@ -25,6 +26,8 @@ pub struct Sanction {
     pub cause: Cause,
     /// All sick brokers, none of which can stand in for it.
     pub sick: Vec<i32>,
+    /// The topics whose leaderships it keeps until it has handed over, or [`ALL_TOPICS`].
+    pub deferred: BTreeSet<Uuid>,
 }
 
 /// One incarnation of a broker.
@@ -46,6 +49,10 @@ struct Member {
     /// The time since there was evidence.
     healthy_for: Duration,
     sanction_in: Duration,
+    /// For how long the evidence has been that it does not respond.
+    cut_off_for: Duration,
+    /// For how much longer its last handover counts.
+    handed_over_for: Duration,
 }
 
 const PEERS_MAX: usize = 4;
@@ -108,7 +115,24 @@ impl Judge {
         let sick = self.members.iter().filter(|(_, it)| it.verdict.is_some()).map(|(id, _)| *id).collect();
         let (&broker_id, member) = self.members.iter_mut().find(|(_, it)| it.is_due())?;
         member.sanction_in = REPETITION;
-        Some(Sanction { broker_id, broker_epoch: member.epoch, cause: member.evidence?, sick })
+        let (broker_epoch, cause) = (member.epoch, member.evidence?);
+        let deferred = if !member.handed_over_for.is_zero() || member.cut_off_for >= CUT_OFF {
+            BTreeSet::new()
+        } else if member.is_cut_off() {
+            let observations = self.observations().filter(|(_, it)| it.broker_id == broker_id);
+            observations.flat_map(|(_, it)| &it.acks_one_topics).copied().collect()
+        } else {
+            BTreeSet::from([ALL_TOPICS])
+        };
+        Some(Sanction { broker_id, broker_epoch, cause, sick, deferred })
+    }
+
+    /// Makes the deferred part of a sanction due. Returns false if the broker has recovered or is gone.
+    pub fn record_handover(&mut self, sanction: &Sanction) -> bool {
+        let is_sick = |it: &&mut Member| it.epoch == sanction.broker_epoch && it.evidence.is_some();
+        let Some(member) = self.members.get_mut(&sanction.broker_id).filter(is_sick) else { return false };
+        (member.handed_over_for, member.sanction_in) = (REPETITION, Duration::ZERO);
+        true
     }
 
     fn update_members(&mut self, image: &Image) {
@@ -167,6 +191,11 @@ impl Member {
     fn advance(&mut self) {
         self.report_age = self.report_age.map(|it| it + TICK);
         self.sanction_in = self.sanction_in.saturating_sub(TICK);
+        self.handed_over_for = self.handed_over_for.saturating_sub(TICK);
+        self.cut_off_for = if self.is_cut_off() { self.cut_off_for + TICK } else { Duration::ZERO };
+        if (CUT_OFF..CUT_OFF + TICK).contains(&self.cut_off_for) {
+            self.sanction_in = Duration::ZERO;
+        }
         // Nobody checks a fenced broker, so its hold starts when it is back.
         if self.is_active || self.verdict != Some(Cause::Silent) {
             self.healthy_for += TICK;
@@ -207,6 +236,10 @@ impl Member {
             self.sanction_in = Duration::ZERO;
         }
         self.healthy_for = Duration::ZERO;
+    }
+
+    fn is_cut_off(&self) -> bool {
+        matches!(self.evidence, Some(Cause::Silent | Cause::Unreachable | Cause::NoController))
     }
 
     fn is_due(&self) -> bool {

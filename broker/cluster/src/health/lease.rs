@@ -2,11 +2,12 @@
 //!
 //! A broker that is paused may be replaced, and finds its clients' requests before it finds that news. Ticks
 //! therefore renew a lease that is shorter than any silence for which a broker is replaced. It expires by the
-//! clock, because requests may also run before the late tick does.
+//! clock, because requests may also run before the late tick does. A broker that expects to be replaced
+//! suspends its lease.
 
 use std::time::Duration;
 
-use super::thresholds::{LEASE_TERM, TICK, VERDICT_DELAY};
+use super::thresholds::{LEASE_TERM, SILENCE_MAX, TICK, VERDICT_DELAY};
 
 /// All times are readings of the monotonic clock.
 #[derive(Clone, Copy, Debug)]
@@ -17,8 +18,14 @@ pub struct LeaderLease {
 
 #[derive(Clone, Copy, Debug)]
 enum State {
-    Held { since_ns: u64 },
-    Lapsed { since_ns: u64, last_woke_ns: u64 },
+    Held {
+        since_ns: u64,
+    },
+    /// Until `at_risk_until_ns`, the controller may have had a reason to replace the broker.
+    Lapsed {
+        since_ns: u64,
+        at_risk_until_ns: u64,
+    },
 }
 
 /// A sign of life from the core that responds to the broker's peers.
@@ -46,7 +53,7 @@ impl LeaderLease {
         now_ns < self.expires_ns && matches!(self.state, State::Held { since_ns } if since_ns <= start_ns)
     }
 
-    /// The time since a tick found the lease expired, unless it has been regained.
+    /// The time since the lease was found expired or was suspended, unless it has been regained.
     pub fn lapsed_for(&self, now_ns: u64) -> Option<Duration> {
         let State::Lapsed { since_ns, .. } = self.state else { return None };
         Some(Duration::from_nanos(now_ns - since_ns))
@@ -56,14 +63,26 @@ impl LeaderLease {
     pub fn renew(&mut self, tick: LeaseTick, now_ns: u64) {
         let has_expired = now_ns >= self.expires_ns;
         self.expires_ns = tick.sent_ns + LEASE_TERM.as_nanos() as u64;
-        let has_verdict = |woke_ns| tick.metadata_as_of_ns >= Some(woke_ns + VERDICT_DELAY.as_nanos() as u64);
+        if has_expired {
+            self.lapse(now_ns, now_ns);
+        } else if let State::Lapsed { at_risk_until_ns, .. } = self.state
+            && tick.metadata_as_of_ns >= Some(at_risk_until_ns + VERDICT_DELAY.as_nanos() as u64)
+        {
+            self.state = State::Held { since_ns: now_ns };
+        }
+    }
+
+    /// Call before telling the controller that it may replace this broker, which may take long to arrive.
+    pub fn suspend(&mut self, now_ns: u64) {
+        self.lapse(now_ns, now_ns + SILENCE_MAX.as_nanos() as u64);
+    }
+
+    fn lapse(&mut self, now_ns: u64, until_ns: u64) {
         self.state = match self.state {
-            State::Held { .. } if has_expired => State::Lapsed { since_ns: now_ns, last_woke_ns: now_ns },
-            State::Lapsed { since_ns, .. } if has_expired => State::Lapsed { since_ns, last_woke_ns: now_ns },
-            State::Lapsed { last_woke_ns, .. } if has_verdict(last_woke_ns) => {
-                State::Held { since_ns: now_ns }
+            State::Held { .. } => State::Lapsed { since_ns: now_ns, at_risk_until_ns: until_ns },
+            State::Lapsed { since_ns, at_risk_until_ns } => {
+                State::Lapsed { since_ns, at_risk_until_ns: at_risk_until_ns.max(until_ns) }
             }
-            unchanged => unchanged,
         };
     }
 }
@@ -98,6 +117,15 @@ mod tests {
         let mut lease = LeaderLease::default();
         lease.renew(LeaseTick { sent_ns: 0, metadata_as_of_ns: None }, 250 * NS_PER_MS);
         assert_eq!([399, 400].map(|now_ms| covers(&lease, 0, now_ms)), [true, false]);
+    }
+
+    #[test]
+    fn a_pause_does_not_shorten_a_suspension() {
+        let mut lease = LeaderLease::default();
+        assert!(tick(&mut lease, 0, Some(0)));
+        lease.suspend(0);
+        assert!(!covers(&lease, 0, 0));
+        assert_eq!((500..9000).step_by(100).find(|it| tick(&mut lease, *it, Some(*it))), Some(5000));
     }
 
     #[test]

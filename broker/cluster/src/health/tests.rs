@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use protocol::ids::Uuid;
@@ -14,6 +15,7 @@ use crate::metadata::features::FEATURES;
 use crate::metadata::{MetadataRecord, Overrides, ResourceKind, bootstrap};
 
 const EPOCH: i64 = 7;
+const ACKS_1: Uuid = Uuid::from_u64_pair(7, 1);
 const NEVER: u64 = 1_000_000;
 /// When faults begin.
 const FAULT_MS: u64 = 4000;
@@ -144,7 +146,7 @@ fn round(judge: &mut Judge, image: &Image, missing: &[i32], complaints: &[Compla
         let observe = |broker_id| {
             let state =
                 complaints.iter().find(|it| (it.0, it.1) == (node_id, broker_id)).map_or(Healthy, |it| it.2);
-            ObservedPeer { broker_id, broker_epoch: EPOCH, state: state as i8 }
+            ObservedPeer { broker_id, broker_epoch: EPOCH, state: state as i8, acks_one_topics: vec![ACKS_1] }
         };
         let peers = neighbors(image, node_id).map(Target::id).map(observe).collect();
         judge.record(&PeerHealthRequest { node_id, broker_epoch: EPOCH, peers, ..Default::default() });
@@ -200,6 +202,26 @@ fn a_broken_link_is_reported_and_a_verdict_is_held_longer_each_time() {
     }
 }
 
+#[test]
+fn leaderships_wait_for_a_handover_unless_the_broker_stays_cut_off() {
+    let controller = cluster(3);
+    let after = |judge: &mut Judge, ticks, state| {
+        let missing: &[i32] = if state == Silent { &[3] } else { &[] };
+        (0..ticks).for_each(|_| round(judge, controller.image(), missing, &[(1, 3, state), (2, 3, state)]));
+        judge.take_sanction()
+    };
+    let mut judge = Judge::new(controller.image());
+    let slow = after(&mut judge, 50, Slow).unwrap();
+    assert_eq!(slow.deferred, [ALL_TOPICS].into());
+    assert!(judge.record_handover(&slow));
+    assert_eq!(after(&mut judge, 0, Slow).unwrap().deferred, [].into());
+    assert_eq!(after(&mut judge, 10, Slow).unwrap().deferred, [ALL_TOPICS].into(), "the handover is stale");
+    assert_eq!(after(&mut judge, 25, Silent).unwrap().deferred, [ACKS_1].into());
+    assert_eq!(after(&mut judge, 1, Silent).unwrap().deferred, [].into());
+    assert_eq!(after(&mut judge, 1, Healthy), None);
+    assert!(!judge.record_handover(&slow), "it has recovered");
+}
+
 /// Sanctions broker 1, while broker 4 is sick too. The ISR's first member leads, before and in the result.
 fn sanctioned(cause: Cause, isr: &[i32], configs: &[(&str, &str)]) -> (Vec<i32>, bool) {
     let (mut isrs, is_fenced) = all_sanctioned(cause, &[isr], configs);
@@ -225,8 +247,10 @@ fn all_sanctioned(cause: Cause, isrs: &[&[i32]], configs: &[(&str, &str)]) -> (V
         value: Some(value.to_owned()),
     };
     apply(&mut controller, configs.iter().map(config).map(MetadataRecord::Config));
-    let (sanction, mut records) =
-        (Sanction { broker_id: 1, broker_epoch: EPOCH, cause, sick: vec![1, 4] }, Vec::new());
+    let (sanction, mut records) = (
+        Sanction { broker_id: 1, broker_epoch: EPOCH, cause, sick: vec![1, 4], deferred: BTreeSet::new() },
+        Vec::new(),
+    );
     controller.sanction_into(&sanction, true, &mut |record| records.push(record));
     apply(&mut controller, records);
     let isrs = controller.image().topics.by_id(topic_id).unwrap().partitions().iter().map(|partition| {

@@ -45,6 +45,9 @@ pub const MISSING: Duration = CHECK_INTERVAL.saturating_mul(2);
 pub const REPORT_LIFETIME: Duration = ms(1000);
 /// Leaders learn of a verdict before the demotion, or they would readmit the broker at once.
 pub const NOTICE: Duration = CHECK_INTERVAL;
+/// A network that has just become slow looks like a cut one. Leaderships with `acks=1` wait this long after the
+/// verdict, by when any response would have arrived.
+pub const CUT_OFF: Duration = SILENCE_MAX.saturating_sub(SILENCE);
 
 // A leader that may have been replaced
 
@@ -102,6 +105,8 @@ const _: () = assert!(ascend(&[CHECK_INTERVAL, MISSING, SILENCE, REPORT_LIFETIME
 // A broker is demoted before its verdict ends, and before it turns its clients away.
 const _: () = assert!(ascend(&[NOTICE, HOLD_MIN, HOLD_MAX]));
 const _: () = assert!(ascend(&[SILENCE.saturating_add(NOTICE), ISOLATION_SUSPECTED, ISOLATION]));
+// A broker that has lost the controller learns of its verdict from its peers in time.
+const _: () = assert!(ascend(&[REPORT_LIFETIME, CUT_OFF]));
 // A leader's pause is not taken for a follower's stall.
 const _: () = assert!(ascend(&[REPLICA_TICK.saturating_add(PAUSE), FOLLOWER_STALL]));
 // A stalled controller is replaced before anything needs its decision.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use protocol::ids::Uuid;
 use protocol::messages::PeerHealthResponse;
 use protocol::messages::peer_health_request::ObservedPeer;
 
@@ -60,6 +61,7 @@ struct Link {
     confirmed: Duration,
     /// The last round trip, and what the peer said of itself.
     answer: Option<(Duration, PeerState)>,
+    acks_1_topics: Vec<Uuid>,
     delays: Window,
     usual: UsualDelay,
     /// The wait is too long, whatever the other links do.
@@ -182,6 +184,7 @@ impl Witness {
                     (false, false) => PeerState::Healthy,
                 };
                 (link.answer, link.waiting) = (Some((round_trip, state)), None);
+                link.acks_1_topics.clone_from(&response.acks_one_topics);
                 link.restart_wait();
             }
             Outcome::Unanswered => {
@@ -201,7 +204,10 @@ impl Witness {
                 None | Some(PeerState::Healthy) if slow_replicas.contains(&id) => PeerState::SlowReplica,
                 state => state?,
             };
-            Some(ObservedPeer { broker_id: id, broker_epoch: epoch, state: state as i8 })
+            // A silent broker cannot name them itself to a controller that has just been elected.
+            let acks_one_topics =
+                if state == PeerState::Healthy { Vec::new() } else { link.acks_1_topics.clone() };
+            Some(ObservedPeer { broker_id: id, broker_epoch: epoch, state: state as i8, acks_one_topics })
         };
         self.links.iter().filter_map(observe).collect()
     }

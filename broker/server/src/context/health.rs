@@ -1,9 +1,16 @@
 //! What a core knows about sick nodes and broken links.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use cluster::health::{Cause, Finding};
+use cluster::health::{ALL_TOPICS, Cause, Finding};
+use protocol::ids::Uuid;
+
+/// How long a topic counts as written with `acks=1`.
+pub(crate) const ACKS_1_LIFETIME: Duration = Duration::from_secs(60);
+/// Every health check carries the list.
+const ACKS_1_TOPICS_MAX: usize = 256;
 
 pub(crate) struct Health {
     node_id: i32,
@@ -12,6 +19,10 @@ pub(crate) struct Health {
     excluded: RefCell<BTreeMap<i32, Cause>>,
     /// Core 0 only: the brokers that each core's leaders find slow.
     slow_replicas: RefCell<BTreeMap<usize, Vec<i32>>>,
+    /// Core 0 only: when each replicated topic was last written here with `acks=1`.
+    acks_1_topics: RefCell<BTreeMap<Uuid, Duration>>,
+    /// Core 0 only: a peer has said that the controller, which this broker cannot reach, is about to demote it.
+    has_demotion_notice: Cell<bool>,
 }
 
 /// What core 0 has learned from the active controller.
@@ -28,6 +39,8 @@ impl Health {
             verdicts: RefCell::default(),
             excluded: RefCell::default(),
             slow_replicas: RefCell::default(),
+            acks_1_topics: RefCell::default(),
+            has_demotion_notice: Cell::new(false),
         }
     }
 
@@ -67,6 +80,27 @@ impl Health {
     /// Core 0 only: the brokers that the leaders of any core find slow.
     pub(crate) fn slow_replicas(&self) -> Vec<i32> {
         self.slow_replicas.borrow().values().flatten().copied().collect()
+    }
+
+    pub(crate) fn record_acks_1(&self, topic: Uuid, now: Duration) {
+        let mut topics = self.acks_1_topics.borrow_mut();
+        let has_room = topics.len() < ACKS_1_TOPICS_MAX || topics.contains_key(&topic);
+        topics.insert(if has_room { topic } else { ALL_TOPICS }, now);
+    }
+
+    /// The topics of which a successor may lack acknowledged records.
+    pub(crate) fn acks_1_topics(&self, now: Duration) -> Vec<Uuid> {
+        let mut topics = self.acks_1_topics.borrow_mut();
+        topics.retain(|_, written| now < *written + ACKS_1_LIFETIME);
+        topics.keys().copied().collect()
+    }
+
+    pub(crate) fn record_demotion_notice(&self) {
+        self.has_demotion_notice.set(true);
+    }
+
+    pub(crate) fn take_demotion_notice(&self) -> bool {
+        self.has_demotion_notice.take()
     }
 
     pub(crate) fn set_verdicts(&self, verdicts: Verdicts) {

@@ -104,8 +104,13 @@ impl HealthChecker {
         let changes = request.leaders.iter().filter(|_| is_registered);
         self.succession.receive(request.node_id, request.leaders_offset, changes.map(Into::into));
         let (leaders_offset, leaders) = self.succession.news_for(request.node_id);
+        let has_lost_controller = self.witness.borrow().has_lost_controller();
+        if is_registered && request.is_receiver_sick && has_lost_controller {
+            self.context.health.record_demotion_notice();
+        }
         PeerHealthResponse {
-            has_lost_controller: self.witness.borrow().has_lost_controller(),
+            has_lost_controller,
+            acks_one_topics: self.context.health.acks_1_topics(now()),
             is_voter_stalled: self.has_voter_stalled_for(VOTER_STALL),
             leaders_offset,
             leaders: if is_registered { leaders } else { Vec::new() },
@@ -221,6 +226,7 @@ impl HealthChecker {
             request.is_controller_slow = witness.is_controller_slow();
         } else {
             (request.leaders_offset, request.leaders) = self.succession.news_for(target.id());
+            request.is_receiver_sick = self.context.health.is_sick(target.id());
         }
         request
     }

@@ -65,7 +65,7 @@ pub(super) struct FollowerState {
     needs_gap_check: Cell<bool>,
     /// The leader epoch in which the log start offset was last compared with the leader's.
     start_checked_in: Cell<Option<i32>>,
-    /// The end of the last records that this replica took with acks=1 as the leader.
+    /// The end of the last records that this replica, as the leader, may have acknowledged before its ISR had them.
     acks_1_end: Cell<i64>,
     /// When it last stopped leading, its high watermark covered all that was acknowledged with acks=all.
     has_led_in_sync: Cell<bool>,
@@ -91,7 +91,11 @@ impl FollowerState {
 
     #[inline]
     pub(super) fn record_acks_1(&self, end_offset: i64) {
-        self.acks_1_end.set(end_offset);
+        self.acks_1_end.update(|it| it.max(end_offset));
+    }
+
+    pub(super) fn acks_1_end(&self) -> i64 {
+        self.acks_1_end.get()
     }
 
     pub(super) fn record_resignation(&self, is_high_watermark_current: bool) {

@@ -62,6 +62,9 @@ pub(crate) trait ClusterHooks {
 
     fn leader_lease(&self) -> LeaderLease;
 
+    /// Call for each write with acks=1 to a replicated topic.
+    fn record_acks_1(&self, topic: Uuid);
+
     fn replica_timing(&self) -> &ReplicaTiming;
 
     /// Starts the ticks of [`ReplicaTiming`].

@@ -35,8 +35,11 @@ impl Replication {
             for ids in awaited.chunks(ENTRIES_PER_CHECK) {
                 budget::yield_if_spent().await;
                 for partition in ids.iter().filter_map(|id| self.partitions.existing(*id)) {
-                    if let Some(proposal) = partition.judge_replicas(&self.timing, now_us) {
+                    let Some(proposal) = partition.judge_replicas(&self.timing, now_us) else { continue };
+                    if proposal.isr.iter().any(|(id, _)| *id == self.context.config.node_id) {
                         self.send_isr_proposal(partition, proposal);
+                    } else {
+                        self.step_down(partition, proposal);
                     }
                 }
             }

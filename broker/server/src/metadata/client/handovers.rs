@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use client::peer::PeerError;
 use protocol::error_code::ErrorCode;
-use protocol::messages::poll_handovers_response::Handover;
 use protocol::messages::{PollHandoversRequest, PollHandoversResponse};
 use reactor::timeout::with_timeout;
 use storage::disk::LocalFuture;
@@ -27,18 +26,21 @@ pub(crate) struct HandoverPoller {
 }
 
 impl HandoverPoller {
-    /// Tells the controller that this broker is ready for the last handovers, and returns the next, if any.
-    /// Heartbeats report a controller that cannot be reached.
-    pub(crate) async fn poll(&mut self) -> Vec<Handover> {
+    /// Tells the controller that this broker has dealt with the last response, and returns the next, or `None` after
+    /// a failure. Heartbeats report a controller that cannot be reached.
+    pub(crate) async fn poll(&mut self, is_unprepared: bool) -> Option<PollHandoversResponse> {
         let feed = &self.lifecycle.feed;
         let new_controller = feed.active().changed();
-        let request =
-            PollHandoversRequest { broker_id: self.node_id, broker_epoch: self.lifecycle.broker_epoch() };
+        let request = PollHandoversRequest {
+            broker_id: self.node_id,
+            broker_epoch: self.lifecycle.broker_epoch(),
+            is_unprepared,
+        };
         match self.channel.send::<_, PollHandoversResponse>(&request, POLL_MAX + REQUEST_TIMEOUT).await {
             Ok(response) if response.error_code == 0 => {
                 self.backoff = RETRY_BACKOFF;
                 with_timeout(CATCH_UP_MAX, feed.applied(response.metadata_end_offset)).await;
-                return response.handovers;
+                return Some(response);
             }
             Err(PeerError::UnsupportedApi { .. }) => {
                 self.channel = self.lifecycle.new_channel();
@@ -51,7 +53,7 @@ impl HandoverPoller {
                     if has_changed { RETRY_BACKOFF } else { (2 * self.backoff).min(REQUEST_TIMEOUT) };
             }
         }
-        Vec::new()
+        None
     }
 }
 
@@ -89,7 +91,7 @@ impl ControllerClient {
         tokio::select! {
             biased;
             () = self.context.wait_for(Phase::Closing) => Err(ErrorCode::NOT_CONTROLLER),
-            response = voter.handovers.poll(request.broker_id) => Ok(response),
+            response = voter.handovers.poll(request) => Ok(response),
         }
     }
 }

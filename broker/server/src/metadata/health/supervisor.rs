@@ -2,8 +2,10 @@
 //! sanctions.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use cluster::controller::Sanctioned;
 use cluster::health::{Cause, Judge, Sanction, Tick};
 use protocol::messages::{PeerHealthRequest, PeerHealthResponse};
 use reactor::host;
@@ -18,13 +20,15 @@ pub(super) struct Supervisor {
     /// With the epoch in which this controller is active.
     judge: RefCell<Option<(i32, Judge)>>,
     is_sanctioning: Cell<bool>,
+    /// The brokers whose handovers are awaited.
+    handing_over: RefCell<BTreeSet<i32>>,
     resigned_epoch: Cell<Option<i32>>,
 }
 
 impl Supervisor {
     pub(super) fn new(context: Rc<CoreContext>, voter: Rc<Voter>) -> Rc<Self> {
-        let (judge, is_sanctioning, resigned_epoch) = Default::default();
-        Rc::new(Self { context, voter, judge, is_sanctioning, resigned_epoch })
+        let (judge, is_sanctioning, handing_over, resigned_epoch) = Default::default();
+        Rc::new(Self { context, voter, judge, is_sanctioning, handing_over, resigned_epoch })
     }
 
     /// Returns `None` unless this controller is active.
@@ -80,18 +84,38 @@ impl Supervisor {
         let deciding = self.voter.decide_streaming(|controller, emit| {
             let (sanction, mut records) = (self.with_judge(Judge::take_sanction)??, 0);
             let removes_followers = self.context.config.failover.removes_replicas;
-            let is_fenced = controller.sanction_into(&sanction, removes_followers, &mut |record| {
+            let outcome = controller.sanction_into(&sanction, removes_followers, &mut |record| {
                 records += 1;
                 emit(record);
             });
-            (records > 0).then_some((sanction, is_fenced))
+            Some((sanction, outcome, records))
         });
         match deciding.await {
-            Ok(Some((sanction, is_fenced))) => self.report(&sanction, is_fenced),
+            Ok(Some((sanction, outcome, records))) => {
+                if records > 0 {
+                    self.report(&sanction, outcome == Sanctioned::Fenced);
+                }
+                if outcome == Sanctioned::AwaitsHandover
+                    && self.handing_over.borrow_mut().insert(sanction.broker_id)
+                {
+                    host().spawn(Class::Append, Box::pin(self.clone().await_handover(sanction)));
+                }
+            }
             Ok(None) => {}
             Err(error) => tracing::debug!(%error, "failed to demote a broker"),
         }
         self.is_sanctioning.set(false);
+    }
+
+    /// Holds no lock, because the broker is slow and may never respond.
+    async fn await_handover(self: Rc<Self>, sanction: Sanction) {
+        let broker = sanction.broker_id;
+        let is_prepared = self.voter.handovers.prepare_demotion(broker).await;
+        self.handing_over.borrow_mut().remove(&broker);
+        if self.with_judge(|judge| judge.record_handover(&sanction)) == Some(true) && !is_prepared {
+            tracing::info!(broker, "demoting a broker although it has not handed over in time");
+        }
+        self.start_sanction();
     }
 
     fn report(&self, sanction: &Sanction, is_fenced: bool) {

@@ -62,7 +62,7 @@ impl Voter {
     }
 
     /// Like [`Self::decide_with`], for a decision that changes very many partitions. Each record is encoded
-    /// as `decide` emits it, so that they are never all in memory. No leader gets time to hand over.
+    /// as `decide` emits it, so that they are never all in memory. Any handover is up to the caller.
     pub(crate) async fn decide_streaming<R>(
         self: &Rc<Self>,
         decide: impl FnOnce(&Controller, &mut dyn FnMut(MetadataRecord)) -> R,

@@ -167,7 +167,7 @@ impl Partition {
         }
         let needs_lease = has_response && !acks_all;
         if needs_lease {
-            self.follower.record_acks_1(next_offset);
+            self.record_acks_1(next_offset, started_ns);
         }
         let awaits_flush = next_offset > log.acknowledged_offset();
         if !awaits_flush {

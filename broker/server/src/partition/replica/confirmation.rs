@@ -12,6 +12,28 @@ use super::{ReplicationState, Role};
 use crate::partition::Partition;
 
 impl Partition {
+    /// Call after an append with acks=1.
+    #[inline]
+    pub(in crate::partition) fn record_acks_1(&self, next_offset: i64, now_ns: u64) {
+        if !self.is_sole_replica() {
+            let cluster = self.log_dir.borrow().cluster();
+            cluster.record_acks_1(self.dir.topic_id);
+            if !cluster.leader_lease().covers(now_ns, now_ns) {
+                return;
+            }
+        }
+        self.follower.record_acks_1(next_offset);
+    }
+
+    /// Whether this leader has acknowledged records that a successor could lack. Without the lease, that ends
+    /// although writes continue.
+    pub(crate) fn has_unreplicated_acks(&self) -> bool {
+        let (Some(replica), Some(log)) = (&*self.replica.borrow(), self.log()) else { return false };
+        let Role::Leader(Some(leadership)) = &*replica.role.borrow() else { return false };
+        let acknowledged = self.follower.acks_1_end().min(log.end_offset());
+        replica.high_watermark.get() < acknowledged && !leadership.has_isr_reached(acknowledged)
+    }
+
     /// Whether no pause can have cost this broker the leadership that it assumed to have at `start_ns`.
     pub(in crate::partition) fn has_lease_since(&self, start_ns: u64) -> bool {
         self.is_sole_replica()
@@ -49,7 +71,11 @@ impl Partition {
             Some(it) if it.leader_epoch <= leader_epoch && !replica.is_abandoned.get() => it,
             _ => return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
         };
-        if replica.high_watermark.get() >= next_offset || self.has_lease_since(host().now_ns()) {
+        if replica.high_watermark.get() >= next_offset {
+            return Ok(true);
+        }
+        if self.has_lease_since(host().now_ns()) {
+            self.follower.record_acks_1(next_offset);
             return Ok(true);
         }
         let Role::Leader(Some(leadership)) = &*replica.role.borrow() else { return Ok(false) };

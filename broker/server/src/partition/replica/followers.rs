@@ -155,6 +155,13 @@ impl Partition {
         }
     }
 
+    /// Whether the partition is still in the state for which the proposal was made.
+    pub(crate) fn is_proposing(&self, proposal: &IsrProposal) -> bool {
+        let Some(replica) = &*self.replica.borrow() else { return false };
+        matches!(&*replica.role.borrow(), Role::Leader(Some(it))
+            if (it.leader_epoch, it.partition_epoch) == (proposal.leader_epoch, proposal.partition_epoch))
+    }
+
     /// Applies the controller's response to a proposed ISR change.
     pub(crate) fn complete_isr_change(&self, proposal: &IsrProposal, verdict: ProposalOutcome) {
         let Some(replica) = self.replica.borrow().clone() else { return };

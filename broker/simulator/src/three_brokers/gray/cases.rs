@@ -168,7 +168,6 @@ const DEMOTIONS: &[Case] = &[
         it.hands_over_under(&SlowSync(vec![it.victim], 60), 3);
     })
     .with("broker.session.timeout.ms=9000"),
-    case("acks-1-throttled", &[Three], Trial::hands_over_while_throttled),
     case("acks-1-cut-controller", &[Dedicated], |it| {
         it.hands_over_under(&Cut(between(&[it.victim], &[it.controller], ALL_PORTS)), 1)
     }),

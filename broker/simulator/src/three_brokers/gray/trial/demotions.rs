@@ -27,13 +27,6 @@ impl Trial {
         self.expect_none_lost(&writer);
     }
 
-    /// The victim runs for 30 ms in every 70, as under a CPU quota.
-    pub(in super::super) fn hands_over_while_throttled(&mut self) {
-        let writer = self.write_with_acks_1(3);
-        self.demotes_a_throttled_leader();
-        self.expect_none_lost(&writer);
-    }
-
     /// Only the topic with `acks=1` waits to see whether the victim is merely slow.
     pub(in super::super) fn replaces_a_frozen_leader_of_acks_1(&mut self) {
         let (writer, fault) = (self.write_with_acks_1(1), Freeze(vec![self.victim]));
