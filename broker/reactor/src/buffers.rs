@@ -22,7 +22,7 @@ use storage::cache::TailCache;
 
 use self::extents::Extents;
 use self::region::{HUGE_PAGE_BYTES, Region, Return};
-pub(crate) use self::region::{fault_in, page_bytes};
+pub(crate) use self::region::{fault_in, leave_shared_huge_pages, page_bytes};
 
 type Job = Box<dyn FnOnce() + Send>;
 

@@ -101,6 +101,18 @@ pub(crate) fn fault_in(memory: &mut [u8]) {
     advise(memory, HUGE_PAGE_BYTES, libc::MADV_NOHUGEPAGE);
 }
 
+/// Gives small pages to the parts of `memory` that share a huge page with other memory. Their content is lost.
+pub(crate) fn leave_shared_huge_pages(memory: &mut [u8]) {
+    let (head, rest) = memory.split_at_mut(memory.as_ptr().align_offset(HUGE_PAGE_BYTES).min(memory.len()));
+    let tail_start = rest.len() - rest.len() % HUGE_PAGE_BYTES;
+    for part in [head, &mut rest[tail_start..]] {
+        // Order: as in `vacate`, but the next fault must not bring a huge page back.
+        for advice in [libc::MADV_NOHUGEPAGE, libc::MADV_COLD, libc::MADV_DONTNEED] {
+            advise(part, page_bytes(), advice);
+        }
+    }
+}
+
 /// Has the kernel take a mapping's pages from this thread's NUMA node, whichever thread touches them. An
 /// operator's policy takes precedence, and a failure only costs locality.
 fn prefer_current_node(mapping: *mut libc::c_void, bytes: usize) {

@@ -50,7 +50,8 @@ impl Inbox {
 
     /// Builds the submission entry that receives a socket's next data.
     pub(super) fn entry(socket: Fd) -> Entry {
-        let receive = opcode::Recv::new(socket, std::ptr::null_mut(), 0).buf_group(GROUP);
+        // Before Linux 6.0, a length of 0 does not stand for the whole buffer.
+        let receive = opcode::Recv::new(socket, std::ptr::null_mut(), BUFFER_BYTES as u32).buf_group(GROUP);
         // No data is expected yet, so poll first instead of attempting a read.
         receive.ioprio(POLL_FIRST).build().flags(Flags::BUFFER_SELECT)
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use io_uring::Submitter;
 use storage::buffer::{Buffer, Release};
 
-use crate::buffers::BufferPool;
+use crate::buffers::{BufferPool, leave_shared_huge_pages};
 
 const SLOTS: usize = 16;
 const BYTES_MIN: usize = 32 << 10;
@@ -79,6 +79,8 @@ impl RegisteredBuffers {
         }
         let index = self.slots.iter().position(Option::is_none)?;
         let mut buffer = pool.take(size);
+        // Each huge page that a registered buffer touches would count whole as locked memory.
+        leave_shared_huge_pages(buffer.as_mut_capacity());
         let memory = NonNull::from(buffer.as_mut_capacity());
         let is_registered = update(ring, index, memory.as_ptr().cast(), size);
         self.slots[index] =
@@ -120,5 +122,26 @@ mod tests {
         (0..IDLE_CHECKS_MAX).for_each(|_| buffers.reclaim(&ring));
         assert_eq!(pool.usage().lent_bytes, BYTES_MIN);
         assert_eq!(buffers.index_of(pool.take(BYTES_MIN).as_ref()), None);
+    }
+
+    #[test]
+    fn small_buffers_do_not_lock_the_huge_pages_around_them() {
+        const HUGE_PAGE_KIB: usize = 2048;
+        let Ok(ring) = io_uring::IoUring::new(2) else {
+            return test_support::prerequisites::skip("io_uring is unavailable");
+        };
+        let pinned_kib = || -> usize {
+            let status = std::fs::read_to_string("/proc/self/status").unwrap();
+            let line = status.lines().find_map(|it| it.strip_prefix("VmPin:")).unwrap();
+            line.trim_end_matches("kB").trim().parse().unwrap()
+        };
+        let (ring, pool) = (ring.submitter(), BufferPool::poisoned());
+        // The pool grows by huge pages ahead of such a buffer, and lends from those next.
+        let _large = pool.take(HUGE_PAGE_KIB << 10);
+        let (mut buffers, before) = (RegisteredBuffers::new(&ring, BYTES_MIN), pinned_kib());
+        let buffer = buffers.take(&ring, &pool, 1).unwrap();
+        assert_eq!(buffers.index_of(buffer.as_ref()), Some(0));
+        // Other tests pin a little too.
+        assert!(pinned_kib() < before + HUGE_PAGE_KIB / 2, "{} KiB after {before}", pinned_kib());
     }
 }
