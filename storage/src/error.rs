@@ -1,6 +1,7 @@
 //! The errors of a log. The broker maps them to Kafka error codes in a single place.
 
 use std::io;
+use std::io::ErrorKind::{Interrupted, NotFound, WouldBlock};
 use std::sync::Arc;
 
 /// I/O and state errors of one log.
@@ -34,7 +35,7 @@ impl Error {
 
     /// Wraps an error from opening or creating a file or directory. Such a failure has written nothing.
     pub fn opening(path: &str, source: io::Error) -> Self {
-        let is_retriable = matches!(source.kind(), io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock)
+        let is_retriable = matches!(source.kind(), io::ErrorKind::OutOfMemory | WouldBlock)
             || is_out_of_space(&source)
             || is_out_of_descriptors(&source);
         match is_retriable {
@@ -78,13 +79,17 @@ impl Error {
         matches!(self, Self::Io { source, .. } if is_media_error(source))
     }
 
-    /// The name of the file that may be damaged or missing, if that is the cause.
-    #[doc(hidden)]
+    /// Whether a file exists but cannot be used, as without the permission. Its content may be intact.
+    pub fn is_inaccessible(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if is_access_error(source))
+    }
+
+    /// The name of the file that may be damaged, missing or inaccessible, if that is the cause.
     pub fn damaged_file(&self) -> Option<&str> {
         match self {
             Self::Corrupt { path, .. } => path.rsplit('/').next(),
             Self::Io { path, source }
-                if is_media_error(source) || source.kind() == io::ErrorKind::NotFound =>
+                if is_media_error(source) || is_access_error(source) || source.kind() == NotFound =>
             {
                 path.rsplit('/').next()
             }
@@ -93,8 +98,22 @@ impl Error {
     }
 }
 
+/// Devices and filesystems report lost data with many codes, so every one counts that has no other meaning.
 pub(crate) fn is_media_error(error: &io::Error) -> bool {
-    error.raw_os_error().is_some_and(|it| MEDIA_ERRORS.contains(&it))
+    error.raw_os_error().is_some()
+        && !is_shortage(error)
+        && !is_access_error(error)
+        && !matches!(error.kind(), NotFound | WouldBlock | Interrupted)
+}
+
+fn is_access_error(error: &io::Error) -> bool {
+    use io::ErrorKind::{
+        InvalidInput, IsADirectory, NotADirectory, PermissionDenied, ReadOnlyFilesystem, Unsupported,
+    };
+    matches!(
+        error.kind(),
+        PermissionDenied | ReadOnlyFilesystem | IsADirectory | NotADirectory | InvalidInput | Unsupported
+    )
 }
 
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
@@ -112,8 +131,6 @@ pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }
 
-/// EIO, ENODATA, EBADMSG and EUCLEAN.
-const MEDIA_ERRORS: [i32; 4] = [5, 61, 74, 117];
 const ENFILE: i32 = 23;
 const EMFILE: i32 = 24;
 
@@ -130,6 +147,25 @@ mod tests {
             let error = || io::Error::from_raw_os_error(errno);
             assert_eq!(Error::io("f", error()).is_transient(), is_transient, "{}", error());
             assert_eq!(Error::opening("f", error()).is_transient(), is_transient, "{}", error());
+        }
+    }
+
+    #[test]
+    fn every_lasting_error_names_its_file_and_refused_access_is_no_loss() {
+        // EINTR, EAGAIN, ENOMEM, ENFILE, EMFILE, EFBIG, ENOSPC, EDQUOT.
+        let passing = [4, 11, 12, 23, 24, 27, 28, 122];
+        for errno in 1..=133 {
+            let error = Error::io("d/f", io::Error::from_raw_os_error(errno));
+            assert_eq!(error.damaged_file(), (!passing.contains(&errno)).then_some("f"), "{error}");
+        }
+        // EIO, EILSEQ, EUCLEAN; EPERM, ENOENT, EACCES, EISDIR, EROFS, EOPNOTSUPP.
+        let lost = [5, 84, 117];
+        for errno in lost.into_iter().chain([1, 2, 13, 21, 30, 95]) {
+            assert_eq!(
+                is_media_error(&io::Error::from_raw_os_error(errno)),
+                lost.contains(&errno),
+                "{errno}"
+            );
         }
     }
 }

@@ -93,6 +93,9 @@ pub(crate) const SWAP: &str = ".swap";
 /// Suffix of a file that is pending deletion.
 pub(crate) const DELETED: &str = ".deleted";
 
+/// Millstream only: suffix of a segment file that a repair has set aside, because its log has no such segment.
+pub(crate) const STRAY: &str = ".stray";
+
 /// The kinds of file that make up a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SegmentFile {
@@ -183,6 +186,14 @@ impl Corruption {
             Error::Corrupt { position, found, .. } => Ok(Self { position, found }),
             Error::Io { ref source, .. } if error.is_media_error() => Ok(Self::new(0, source.to_string())),
             error => Err(error),
+        }
+    }
+
+    /// Like [`Self::of`], for a file that a repair rebuilds if it is inaccessible too.
+    pub(crate) fn of_rebuildable(error: Error) -> Result<Self, Error> {
+        match error {
+            Error::Io { ref source, .. } if error.is_inaccessible() => Ok(Self::new(0, source.to_string())),
+            error => Self::of(error),
         }
     }
 

@@ -21,21 +21,26 @@ use crate::Error;
 use crate::batch_info::BatchInfo;
 use crate::checkpoint::write_atomically;
 use crate::disk::{Disk, LocalFuture, Mode};
-use crate::format::{GAPS, LEADER_EPOCHS, SEGMENT_BYTES_MAX, SegmentFile, gap_file_name};
+use crate::format::{GAPS, LEADER_EPOCHS, SEGMENT_BYTES_MAX, SegmentFile, gap_file_name, segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
 use crate::segment::reader::batches_in;
-use crate::verify::{Damage, LogLayout, SegmentLayout, Survey, Verifier, read_tolerantly};
+use crate::verify::{
+    Damage, LogLayout, SegmentLayout, Survey, Verifier, holds_other_records, read_tolerantly,
+};
 
 /// Asks one source for its batches from an offset on. It yields none if the source lacks them, and `None` if it
 /// does not respond. The batches may start later only if its files have a gap there.
 pub type Source<'a> = Box<dyn Fn(i64) -> LocalFuture<'a, Option<Bytes>> + 'a>;
 
 pub enum Outcome {
-    /// It fixes all faults of the survey, and all or some of its damage.
+    /// It fixes all faults of the survey, and all or some of its damage. If there are none, it sets the strays aside.
     Replacement(Box<Replacement>),
     /// No source has the damaged batches now.
     Unavailable,
-    /// The sources' batches do not fit, as when they were compacted differently.
+    /// The segment can only be replaced whole, and no source has this offset now.
+    Lacks(i64),
+    /// The sources' batches do not fit, as when they were compacted differently, or the files have records that
+    /// the layout lacks.
     Misfit,
 }
 
@@ -67,7 +72,7 @@ impl Repair<'_, '_> {
     /// Writes and verifies the new files beside those in use, which it does not change.
     pub async fn prepare(&self, survey: &Survey) -> Result<Outcome, Error> {
         let prepared = self.write_replacement(survey).await;
-        if matches!(prepared, Err(_) | Ok(Outcome::Misfit)) {
+        if matches!(prepared, Err(_) | Ok(Outcome::Misfit | Outcome::Lacks(_))) {
             Replacement::discard(self.disk, self.layout).await;
         }
         prepared
@@ -86,6 +91,12 @@ impl Repair<'_, '_> {
             self.layout.epochs.entries().is_empty() && survey.segment.base_offset > self.layout.start_offset;
         if is_start_unknown && survey.has_fault(LEADER_EPOCHS) {
             return Ok(Outcome::Misfit);
+        }
+        if self.would_drop_records(survey).await? {
+            return Ok(Outcome::Misfit);
+        }
+        if survey.damage.is_empty() && survey.faults.is_empty() {
+            return Ok(Outcome::Replacement(Replacement::of_strays(self.disk, self.layout, survey).await?));
         }
         let may_have_gaps = self.layout.may_have_gaps(self.disk).await;
         let mut patch = Patch::new(self.disk, self.layout, survey.segment);
@@ -111,7 +122,29 @@ impl Repair<'_, '_> {
         let replacement = Replacement::write(self.disk, self.layout, survey, patched).await?;
         let is_better = self.is_better(survey, &replacement, may_have_gaps);
         let fits = patched.is_none() || (is_better && !replacement.reveals_transactions);
-        Ok(if fits { Outcome::Replacement(replacement) } else { Outcome::Misfit })
+        // A file of which nothing can be read may be intact, and have the only copy of what the sources lack.
+        let may_be_intact = survey.end.position == 0 && survey.has_read_error();
+        Ok(match replacement.damage.first() {
+            _ if !fits => Outcome::Misfit,
+            Some(left) if may_be_intact => Outcome::Lacks(left.offsets.start),
+            _ => Outcome::Replacement(replacement),
+        })
+    }
+
+    /// Whether what the repair would cut off, replace or set aside may have records that the layout does not show.
+    async fn would_drop_records(&self, survey: &Survey) -> Result<bool, Error> {
+        let SegmentLayout { base_offset, bytes, .. } = survey.segment;
+        if !survey.damage.is_empty() {
+            return Ok(survey.file_error.is_some() && self.awaits_recovery(survey));
+        }
+        let has_surplus = survey.has_fault(&segment_file_name(base_offset, SegmentFile::Log));
+        let strays = survey.strays.iter().filter(|_| survey.faults.is_empty()).map(|it| (*it, 0));
+        for (base_offset, position) in strays.chain(has_surplus.then_some((base_offset, bytes))) {
+            if holds_other_records(self.disk, self.layout, base_offset, position).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether a patched copy may replace the segment, given the damage that it still has.

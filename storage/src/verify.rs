@@ -1,10 +1,13 @@
 //! Decides whether stored data is intact, for reads, recovery, the scrubber and `millstream log verify` alike.
 //!
 //! [`Verifier`] has the rules for one batch. A [`Walker`] applies them to a file and continues after damage,
-//! and a [`Survey`] adds the rules for a whole segment and its indexes.
+//! and a [`Survey`] adds the rules for a whole segment and its indexes. A [`StreamVerifier`] applies them to a
+//! segment on its way to or from the tier.
 
 mod indexes;
 mod layout;
+mod stream;
+mod surplus;
 mod survey;
 mod transactions;
 mod walker;
@@ -13,6 +16,8 @@ use std::ops::Range;
 
 pub use self::layout::{LogLayout, SegmentLayout};
 pub(crate) use self::layout::{has_gap_evidence, is_gap_accepted, list_files, segment_file_lengths};
+pub use self::stream::StreamVerifier;
+pub(crate) use self::surplus::holds_other_records;
 pub use self::survey::{FileFault, Survey};
 pub(crate) use self::transactions::OpenTransactions;
 pub use self::walker::{Damage, Observer};
@@ -106,6 +111,14 @@ impl Verifier {
         }
     }
 
+    /// Checks the length of a batch that is not loaded yet, by the bytes after its supposed end.
+    fn check_length(&self, bytes: u32, following: &[u8]) -> Result<(), String> {
+        match Span::from_header(following).is_some_and(|it| self.may_resume_at(it)) {
+            true => Ok(()),
+            false => Err(format!("no batch follows the batch of {bytes} bytes")),
+        }
+    }
+
     /// Whether a batch with this header could be the first after damage.
     fn may_resume_at(&self, header: Span) -> bool {
         header.base_offset > self.next_offset && header.last_offset < self.end_offset
@@ -118,6 +131,8 @@ pub(crate) fn is_hole(offsets: &Range<i64>) -> bool {
     (1..SEGMENT_OFFSETS_MAX).contains(&offsets.end.saturating_sub(offsets.start))
 }
 
+/// A damaged length must not make a gigabyte be loaded, so a larger batch needs a header after it.
+const UNCONFIRMED_BYTES_MAX: u32 = 16 << 20;
 /// Indexes store offsets as 31 bits relative to the segment's base offset.
 const SEGMENT_OFFSETS_MAX: i64 = 1 << 31;
 /// That of a legacy message.

@@ -8,10 +8,8 @@ use crate::leader_log::LeaderLog;
 use crate::segment::SegmentEpoch;
 
 mod uncopied;
-mod verifier;
 
 pub use uncopied::UncopiedSegments;
-pub use verifier::SegmentVerifier;
 
 /// A segment is due once it reaches either lag, and at once if there is neither.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,8 +4,9 @@
 
 use std::ops::Range;
 
-use protocol::records::legacy::entries;
+use storage::checkpoint::EpochStart;
 use storage::leader_epochs::LeaderEpochs;
+use storage::verify::StreamVerifier;
 
 use crate::backup::PartitionState;
 use crate::inventory::ListedSegment;
@@ -55,7 +56,7 @@ pub async fn check_presence(
     log.await.and(indexes.await).map(drop)
 }
 
-/// Downloads a segment's objects, and verifies every checksum that they have.
+/// Downloads a segment's objects, and verifies their checksums and batches.
 pub async fn check_contents(
     store: &dyn Store,
     partition: &RemotePartition,
@@ -64,15 +65,16 @@ pub async fn check_contents(
     let checksums = fetch_indexes(store, partition, segment).await?.log_checksums;
     let key = object_key(partition, segment, ObjectKind::Log);
     let corrupt = |why: String| corrupt(&key, &why);
-    let (mut unparsed, mut offsets) = (Vec::new(), segment.start_offset..segment.last_offset + 1);
+    let epochs =
+        segment.epochs.iter().map(|it| EpochStart { epoch: it.epoch, start_offset: it.start_offset });
+    let offsets = segment.start_offset..segment.last_offset + 1;
+    let mut verifier = StreamVerifier::new(offsets, segment.bytes as usize, LeaderEpochs::new(epochs));
     for position in (0..segment.bytes).step_by(READ_BYTES as usize) {
         let bytes = store.get_range(&key, position..segment.bytes.min(position + READ_BYTES), None).await?;
         checksums.as_ref().map_or(Ok(()), |it| it.verify(position, &bytes)).map_err(corrupt)?;
-        unparsed.extend_from_slice(&bytes);
-        let parsed_bytes = check_batches(&unparsed, &mut offsets).map_err(corrupt)?;
-        unparsed.drain(..parsed_bytes);
+        verifier.update(&bytes).map_err(|found| corrupt(found.to_string()))?;
     }
-    if unparsed.is_empty() { Ok(()) } else { Err(corrupt("it ends within a batch".to_owned())) }
+    Ok(())
 }
 
 /// The epoch history that the last leader had, as far as the bucket shows it. Apache Kafka stores no `state`,
@@ -98,21 +100,4 @@ pub fn gaps(log: &RemoteLog, history: &LeaderEpochs, offsets: Range<i64>) -> Vec
     gaps.push(next..offsets.end);
     gaps.retain(|gap| !gap.is_empty());
     gaps
-}
-
-/// Returns the size of the complete batches, whose offsets it removes from the front of `offsets`.
-fn check_batches(bytes: &[u8], offsets: &mut Range<i64>) -> Result<usize, String> {
-    let mut parsed_bytes = 0;
-    for entry in entries(bytes) {
-        let invalid = |why: &dyn ToString| format!("batch at offset {}: {}", offsets.start, why.to_string());
-        let entry = entry.map_err(|error| invalid(&error))?;
-        let batch = entry.batch();
-        batch.verify_crc().map_err(|error| invalid(&error))?;
-        if !offsets.contains(&batch.base_offset()) || !offsets.contains(&batch.last_offset()) {
-            return Err(invalid(&"its offsets are out of order"));
-        }
-        offsets.start = batch.next_offset();
-        parsed_bytes += entry.stored().len();
-    }
-    Ok(parsed_bytes)
 }

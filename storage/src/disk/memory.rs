@@ -203,12 +203,12 @@ impl MemoryDisk {
         }
     }
 
-    /// Whether a sector of the file fails to be read.
+    /// Whether the file or one of its sectors fails to be read.
     #[doc(hidden)]
     pub fn is_unreadable(&self, path: &str) -> bool {
         let state = self.state.borrow();
         let content = state.tree.find(path).ok().and_then(|node| state.files.get(&node));
-        content.is_some_and(|it| !it.visible.is_readable(0, usize::MAX))
+        content.is_some_and(|it| it.visible.lacks_permission || !it.visible.is_readable(0, usize::MAX))
     }
 
     pub fn counters(&self) -> Counters {
@@ -329,6 +329,9 @@ impl State {
     fn open(&mut self, path: &str, mode: Mode) -> io::Result<Node> {
         let node = match self.tree.find(path) {
             Ok(node) if self.tree.is_directory(node) => return Err(io::ErrorKind::IsADirectory.into()),
+            Ok(node) if self.content(node).visible.lacks_permission => {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
             Ok(node) => node,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 if matches!(mode, Mode::Direct | Mode::Buffered) {

@@ -13,6 +13,8 @@ use crate::format::{Corruption, SNAPSHOT_BYTES_MAX, SegmentFile};
 use crate::producers::{Producers, decode_snapshot};
 use crate::recovery::scan::{ScanStart, scan};
 use crate::segment::reader::read_charged;
+use crate::span::Span;
+use crate::verify::StreamVerifier;
 
 /// A sealed segment, with its auxiliary files in Kafka's formats.
 pub struct ExportedSegment {
@@ -44,6 +46,21 @@ impl ExportedSegment {
             return Err(Corruption::new(position as usize + read.len(), "unexpected end of file").at(&path));
         }
         Ok(read)
+    }
+
+    /// It has the log's whole epoch history, as a survey does, so a repair finds whatever it refuses.
+    pub fn verifier(&self) -> StreamVerifier {
+        let SegmentInfo { base_offset, next_offset, bytes, .. } = self.info;
+        StreamVerifier::new(base_offset..next_offset, bytes as usize, self.log.leader_epochs())
+    }
+
+    /// Call between parts, so that `verifier` does not buffer the rest of the segment because of a damaged length.
+    pub async fn confirm_length(&self, verifier: &StreamVerifier) -> Result<(), Error> {
+        let Some(end) = verifier.unconfirmed_end() else { return Ok(()) };
+        let following = self.read(end as u64, Span::HEADER_BYTES).await?;
+        verifier
+            .confirm(end, &following)
+            .map_err(|it| it.at(&self.log.path(self.info.base_offset, SegmentFile::Log)))
     }
 
     /// Fails if records are missing from `offset`, where its batches end, up to the next segment.

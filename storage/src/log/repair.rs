@@ -66,14 +66,27 @@ impl Log {
         self.state.borrow_mut().rare.as_mut()?.shortfall.take()
     }
 
+    /// Opens the active segment's file if nothing has used it yet. Fails if it is not as the catalogue describes it.
+    pub async fn check_active_file(&self) -> Result<(), Error> {
+        let base_offset = self.active_base_offset();
+        if self.is_untouched(base_offset) { self.open_file(base_offset).await.map(drop) } else { Ok(()) }
+    }
+
     /// Replaces the files of a segment, unless the log has swapped any since [`Self::swap_count`] was `swaps`.
     #[doc(hidden)]
     pub async fn install(self: &Rc<Self>, replacement: &Replacement, swaps: u64) -> Result<(), Error> {
         let new = replacement.segment;
         let _maintenance = self.start(Activity::Maintenance).await?;
         let _replacing = self.start(Activity::Replace).await?;
+        // No segment's file may be created under the name of a stray meanwhile.
+        let _opening =
+            if replacement.strays.is_empty() { None } else { Some(self.start(Activity::Open).await?) };
         self.check_can_compact()?;
-        if !self.is_unswapped(swaps) || self.state.borrow().segment(new.base_offset).is_none() {
+        let has_segment = |base_offset: &i64| self.state.borrow().segment(*base_offset).is_some();
+        if !self.is_unswapped(swaps)
+            || !has_segment(&new.base_offset)
+            || replacement.strays.iter().any(has_segment)
+        {
             return Err(Error::Fenced("the segment has changed during its repair".to_owned()));
         }
         let _swapping = self.start(Activity::Swap).await?;

@@ -1,12 +1,10 @@
 //! Writes a copy of a segment in which some parts are replaced.
 
-use std::io::ErrorKind;
 use std::rc::Rc;
 
 use super::replacement::temp_path;
 use crate::Error;
 use crate::disk::{Class, Disk, File, Mode, Sync};
-use crate::error::is_media_error;
 use crate::format::{SegmentFile, segment_file_name};
 use crate::verify::{LogLayout, READ_BYTES, SegmentLayout, read_tolerantly};
 
@@ -23,7 +21,7 @@ pub(super) struct Patch<'a> {
 }
 
 struct Files {
-    /// `None` if it is missing.
+    /// `None` if it is missing or cannot be opened.
     original: Option<Rc<dyn File>>,
     copy: Rc<dyn File>,
 }
@@ -70,9 +68,10 @@ impl<'a> Patch<'a> {
         {
             return Err(Error::Full);
         }
-        let original = match self.disk.open(&self.original_path, Mode::Direct).await {
-            Err(error) if error.kind() == ErrorKind::NotFound || is_media_error(&error) => None,
-            opened => Some(opened.map_err(|error| Error::opening(&self.original_path, error))?),
+        let opened = self.disk.open(&self.original_path, Mode::Direct).await;
+        let original = match opened.map_err(|error| Error::opening(&self.original_path, error)) {
+            Err(error) if error.damaged_file().is_some() => None,
+            opened => Some(opened?),
         };
         let failed = |error| Error::opening(&self.path, error);
         let copy = self.disk.open(&self.path, Mode::DirectCreate).await.map_err(failed)?;

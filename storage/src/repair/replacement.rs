@@ -6,22 +6,26 @@ use crate::Error;
 use crate::checkpoint::{print_epochs, print_partition_metadata};
 use crate::disk::{Class, Disk, Mode, Sync};
 use crate::format::{
-    LEADER_EPOCHS, PARTITION_METADATA, REPAIR_PREFIX, SegmentFile, TEMP_SUFFIX, segment_file_name,
+    LEADER_EPOCHS, PARTITION_METADATA, REPAIR_PREFIX, STRAY, SegmentFile, TEMP_SUFFIX, segment_file_name,
 };
 use crate::segment::MaxTimestamp;
 use crate::segment::aborted_index::AbortedDigest;
-use crate::verify::{Damage, LogLayout, OpenTransactions, SegmentLayout, Survey};
+use crate::verify::{Damage, LogLayout, OpenTransactions, SegmentLayout, Survey, list_files};
 
 pub struct Replacement {
     /// What no source could supply.
     pub damage: Vec<Damage>,
+    /// The base offsets of the stray files that it sets aside.
+    pub strays: Vec<i64>,
     /// It restores parts of transactions that later indexes and the producer state may lack.
     pub(super) reveals_transactions: bool,
     directory: String,
-    /// Temporary and final paths, with the segment last.
+    /// Present and final paths, with the segment last.
     renames: Vec<(String, String)>,
     /// A damaged producer snapshot, which recovery can do without.
     removal: Option<String>,
+    /// The segment's file, if it has to be cut to the segment's size.
+    truncation: Option<String>,
     pub(crate) segment: SegmentLayout,
     /// Known if the segment is whole.
     pub(crate) latest: Option<MaxTimestamp>,
@@ -46,6 +50,7 @@ impl Replacement {
         let after = Survey::of_file(disk, path.clone(), layout, segment, seed, &()).await?;
         let mut replacement = Self {
             damage: after.damage.clone(),
+            strays: Vec::new(),
             reveals_transactions: after.has_transactions
                 && (before.damage.last().is_some_and(Damage::is_hole) || !exists(disk, &original).await)
                 && lacks_next_snapshot(disk, layout, segment).await?,
@@ -54,6 +59,8 @@ impl Replacement {
             removal: before
                 .has_fault(&name(SegmentFile::Snapshot))
                 .then(|| layout.path(segment.base_offset, SegmentFile::Snapshot)),
+            truncation: (before.has_fault(&name(SegmentFile::Log)) && after.damage.is_empty())
+                .then(|| original.clone()),
             segment,
             latest: after.damage.is_empty().then_some(after.latest),
         };
@@ -70,6 +77,33 @@ impl Replacement {
         }
         replacement.renames.extend(patched.map(|_| (path, original)));
         Ok(Box::new(replacement))
+    }
+
+    /// Keeps each stray under a name that no broker reads, and that no earlier stray has.
+    pub(super) async fn of_strays(
+        disk: &dyn Disk,
+        layout: &LogLayout,
+        survey: &Survey,
+    ) -> Result<Box<Self>, Error> {
+        let files = list_files(disk, &layout.directory).await?;
+        let rename = |base_offset: &i64| {
+            let name = segment_file_name(*base_offset, SegmentFile::Log);
+            let mut names = (1..).map(|number| format!("{name}.{number}{STRAY}"));
+            let free =
+                names.find(|name| files.iter().all(|it| it.name != *name)).expect("the names never end");
+            (layout.path(*base_offset, SegmentFile::Log), format!("{}/{free}", layout.directory))
+        };
+        Ok(Box::new(Self {
+            damage: Vec::new(),
+            strays: survey.strays.clone(),
+            reveals_transactions: false,
+            directory: layout.directory.clone(),
+            renames: survey.strays.iter().map(rename).collect(),
+            removal: None,
+            truncation: None,
+            segment: survey.segment,
+            latest: None,
+        }))
     }
 
     /// Rebuilds the faulty indexes of a whole segment, or all if it has grown. `open` tells whether the
@@ -121,6 +155,11 @@ impl Replacement {
         }
         if let Some(path) = &self.removal {
             disk.remove(path).await.map_err(|error| Error::io(path, error))?;
+        }
+        if let Some(path) = &self.truncation {
+            let file = disk.open(path, Mode::Direct).await.map_err(|error| Error::opening(path, error))?;
+            file.truncate(self.segment.bytes.into()).await.map_err(|error| Error::io(path, error))?;
+            file.sync().await.map_err(|error| Error::io(path, error))?;
         }
         disk.sync_dir(&self.directory).await.map_err(|error| Error::io(&self.directory, error))
     }

@@ -49,7 +49,7 @@ impl IndexChecks {
         {
             Ok(None) if file != SegmentFile::AbortedIndex => Ok(Err(Corruption::new(0, MISSING))),
             Ok(bytes) => Ok(Ok(bytes.unwrap_or_default())),
-            Err(error) => Corruption::of(error).map(Err),
+            Err(error) => Corruption::of_rebuildable(error).map(Err),
         };
         let offsets = read(SegmentFile::OffsetIndex)
             .await?

@@ -122,6 +122,12 @@ impl LogLayout {
         Some(self.segments[at])
     }
 
+    /// Whether a segment file with this base offset has no place in the log, nor awaits deletion.
+    pub fn is_stray(&self, base_offset: i64) -> bool {
+        self.segments.first().is_some_and(|it| it.base_offset < base_offset)
+            && self.segment(base_offset).is_none()
+    }
+
     pub(crate) fn is_first(&self, segment: SegmentLayout) -> bool {
         self.segments.first().is_some_and(|it| it.base_offset == segment.base_offset)
     }

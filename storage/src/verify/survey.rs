@@ -3,6 +3,7 @@
 use protocol::records::batch::BatchView;
 
 use super::indexes::{IndexChecks, MISSING};
+use super::surplus::{find_strays, has_surplus};
 use super::{
     Damage, Found, LogLayout, Observer, OpenTransactions, SegmentLayout, Walker, is_gap_accepted, is_hole,
 };
@@ -20,6 +21,10 @@ pub struct Survey {
     pub damage: Vec<Damage>,
     /// The faults of files that can be rebuilt. Those of the whole log come with its first segment.
     pub faults: Vec<FileFault>,
+    /// Why the segment's file cannot be read at all, although it exists. All of it then counts as damage.
+    pub file_error: Option<Error>,
+    /// The base offsets of segment files that the layout lacks. They come with the log's first segment.
+    pub strays: Vec<i64>,
     /// The first intact batch whose leader epoch differs from the log's history.
     pub epoch_conflict: Option<Corruption>,
     /// The end of the last intact batch.
@@ -54,12 +59,20 @@ impl Survey {
         segment: SegmentLayout,
         observer: &dyn Observer,
     ) -> Result<Self, Error> {
+        // Order: first, before the log rolls another segment.
+        let is_listed = layout.is_exact && layout.is_first(segment);
+        let strays = if is_listed { find_strays(disk, layout).await? } else { Vec::new() };
         let open = OpenTransactions::of_snapshot(disk, layout, segment).await?;
         let snapshot = layout.path(segment.base_offset, SegmentFile::Snapshot);
         let is_snapshot_damaged = open.is_none() && disk.open(&snapshot, Mode::Buffered).await.is_ok();
         let path = layout.path(segment.base_offset, SegmentFile::Log);
         let mut survey =
-            Self::of_file(disk, path, layout, segment, open.unwrap_or_default(), observer).await?;
+            Self::of_file(disk, path.clone(), layout, segment, open.unwrap_or_default(), observer).await?;
+        survey.strays = strays;
+        // The repair of any damage also cuts the file to its size.
+        if layout.is_exact && segment.is_sealed && survey.damage.is_empty() {
+            survey.check_surplus(disk, &path).await?;
+        }
         // Its caller may keep the result for long.
         survey.indexes = Indexes::new(segment.base_offset, &layout.config);
         if is_snapshot_damaged {
@@ -72,7 +85,12 @@ impl Survey {
     }
 
     pub fn is_intact(&self) -> bool {
-        self.damage.is_empty() && self.faults.is_empty()
+        self.damage.is_empty() && self.faults.is_empty() && self.strays.is_empty()
+    }
+
+    /// Whether any damage is a failure to read, which may end by itself.
+    pub fn has_read_error(&self) -> bool {
+        self.damage.iter().any(|it| !it.is_readable)
     }
 
     pub(crate) fn has_fault(&self, name: &str) -> bool {
@@ -100,23 +118,28 @@ impl Survey {
         if segment.is_sealed && segment.bytes > 0 {
             checks = Some(IndexChecks::read(disk, layout, segment, exact_from).await?);
         }
-        let mut walker = Walker::open(disk, path, layout, segment, observer).await?;
-        while let Some(found) = walker.next().await? {
-            match found {
-                Found::Batch { position, info, bytes } => {
-                    survey.record_batch(layout, position, &info, bytes);
-                    let aborted = open.apply(&info).inspect(|it| _ = survey.indexes.aborted.append(*it));
-                    let aborted =
-                        aborted.filter(|it| it.first_offset >= first_kept && survey.damage.is_empty());
-                    checks.iter_mut().for_each(|it| it.check_batch(position, &info, aborted));
-                }
-                Found::Damage(damage) if damage.is_blank && !layout.is_exact => {}
-                Found::Damage(damage) => {
-                    checks.iter_mut().for_each(|it| it.skip_to(damage.positions.end, damage.offsets.end));
-                    survey.damage.push(damage);
+        let walking = async {
+            let mut walker = Walker::open(disk, path, layout, segment, observer).await?;
+            while let Some(found) = walker.next().await? {
+                match found {
+                    Found::Batch { position, info, bytes } => {
+                        survey.record_batch(layout, position, &info, bytes);
+                        let aborted = open.apply(&info).inspect(|it| _ = survey.indexes.aborted.append(*it));
+                        let aborted =
+                            aborted.filter(|it| it.first_offset >= first_kept && survey.damage.is_empty());
+                        checks.iter_mut().for_each(|it| it.check_batch(position, &info, aborted));
+                    }
+                    Found::Damage(damage) if damage.is_blank && !layout.is_exact => {}
+                    Found::Damage(damage) => {
+                        checks.iter_mut().for_each(|it| it.skip_to(damage.positions.end, damage.offsets.end));
+                        survey.damage.push(damage);
+                    }
                 }
             }
-        }
+            Ok(())
+        };
+        let walked = walking.await;
+        walked.or_else(|error| survey.record_file_error(error))?;
         // Compaction leaves no gap before the recovery point at the end of a log.
         let is_end_known = !may_have_gaps || layout.end_offset_max(segment) == i64::MAX;
         if survey.damage.last().is_none_or(|it| it.positions.end <= survey.end.position) && is_end_known {
@@ -135,6 +158,8 @@ impl Survey {
             segment,
             damage: Vec::new(),
             faults: Vec::new(),
+            file_error: None,
+            strays: Vec::new(),
             epoch_conflict: None,
             end: BatchBoundary { position: 0, offset: segment.base_offset },
             explains_gap: false,
@@ -162,6 +187,23 @@ impl Survey {
         self.end = BatchBoundary { position: position + batch.bytes, offset: batch.last_offset + 1 };
     }
 
+    /// Fails if the error is a shortage or a cancellation.
+    fn record_file_error(&mut self, error: Error) -> Result<(), Error> {
+        let found = match &error {
+            Error::Io { source, .. } if error.damaged_file().is_some() => {
+                format!("the file cannot be read: {source}")
+            }
+            _ => return Err(error),
+        };
+        let SegmentLayout { base_offset, next_offset, bytes, .. } = self.segment;
+        let (positions, offsets) = (0..bytes, base_offset..next_offset);
+        let damage =
+            Damage { positions, offsets, found, is_blank: false, is_readable: false, next_epoch: None };
+        (self.damage, self.file_error) = (Vec::from_iter((bytes > 0).then_some(damage)), Some(error));
+        self.end = BatchBoundary { position: 0, offset: base_offset };
+        Ok(())
+    }
+
     /// A gap inside a file is never damage, but one at its end is what a truncated or missing file leaves.
     async fn check_end(&mut self, disk: &dyn Disk, layout: &LogLayout) {
         let (position, offsets) = (self.end.position, self.end.offset..self.segment.next_offset);
@@ -184,6 +226,20 @@ impl Survey {
         }
     }
 
+    async fn check_surplus(&mut self, disk: &dyn Disk, path: &str) -> Result<(), Error> {
+        let bytes = self.segment.bytes;
+        match has_surplus(disk, path, bytes).await {
+            Ok(true) => {
+                let found = "the file continues after the segment's end";
+                self.add_fault(SegmentFile::Log, Corruption::new(bytes as usize, found));
+            }
+            // Its batches were just read, unless it has none that count.
+            Err(error) if error.damaged_file().is_none() => return Err(error),
+            _ => {}
+        }
+        Ok(())
+    }
+
     async fn check_log_files(&mut self, disk: &dyn Disk, layout: &LogLayout) -> Result<(), Error> {
         for name in [LEADER_EPOCHS, PARTITION_METADATA] {
             let read = read_small_file(disk, &format!("{}/{name}", layout.directory), TEXT_BYTES_MAX).await;
@@ -191,7 +247,7 @@ impl Survey {
                 Ok(None) => Ok(()),
                 Ok(Some(bytes)) if name == LEADER_EPOCHS => parse_epochs(&bytes).map(drop),
                 Ok(Some(bytes)) => check_topic_id(&bytes, layout),
-                Err(error) => Err(Corruption::of(error)?),
+                Err(error) => Err(Corruption::of_rebuildable(error)?),
             };
             self.faults
                 .extend(checked.err().map(|corruption| FileFault { name: name.to_owned(), corruption }));

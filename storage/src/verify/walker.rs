@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use protocol::records::batch::{LENGTH_OVERHEAD_BYTES, declared_len};
 
-use super::{LogLayout, SegmentLayout, Verifier};
+use super::{LogLayout, SegmentLayout, UNCONFIRMED_BYTES_MAX, Verifier};
 use crate::Error;
 use crate::batch_info::BatchInfo;
 use crate::disk::{BLOCK_BYTES, Class, Disk, File, LocalFuture, Mode};
@@ -89,7 +89,7 @@ impl<'a> Walker<'a> {
         observer: &'a dyn Observer,
     ) -> Result<Self, Error> {
         let file = match disk.open(&path, Mode::Direct).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound || is_media_error(&error) => None,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             opened => Some(opened.map_err(|error| Error::opening(&path, error))?),
         };
         let len = match &file {
@@ -145,13 +145,12 @@ impl<'a> Walker<'a> {
         if let Some(found) = self.find_obstacle(position, bytes) {
             return Ok(Err(found));
         }
-        // A damaged length must not make a gigabyte be loaded.
         let end = position + bytes;
         if bytes > UNCONFIRMED_BYTES_MAX && end < self.file_end {
             let following = self.load(end, Span::HEADER_BYTES as u32).await?;
             let is_blank = following.iter().take(Span::HEADER_BYTES).all(|byte| *byte == 0);
-            if !is_blank && !Span::from_header(following).is_some_and(|it| self.verifier.may_resume_at(it)) {
-                return Ok(Err(format!("no batch follows the batch of {bytes} bytes")));
+            if !is_blank && let Err(found) = self.verifier.check_length(bytes, self.buffered(end)) {
+                return Ok(Err(found));
             }
         }
         self.load(position, bytes + Span::HEADER_BYTES as u32).await?;
@@ -276,7 +275,6 @@ pub(crate) async fn read_tolerantly(
     Ok(())
 }
 
-const UNCONFIRMED_BYTES_MAX: u32 = 16 << 20;
 /// Records can imitate headers. After this many, the rest of the segment counts as damaged.
 const FALSE_HEADERS_MAX: usize = 1024;
 const UNREADABLE_BLOCKS_MAX: usize = 256;

@@ -18,6 +18,10 @@ use storage::verify::{LogLayout, Survey};
 use crate::support::cleaning::single_record;
 use crate::support::world::{NOW_MS, TOPIC_ID, World, batch, of_producer, split, split_bytes, stamp};
 
+mod stream;
+mod surplus;
+mod unreadable;
+
 const DIRECTORY: &str = "topic-3";
 
 /// A file, and what happens to it. `None` deletes it.
@@ -221,6 +225,7 @@ async fn repair(
             (Outcome::Replacement(it), Some(log)) => log.install(&it, log.swap_count()).await,
             (Outcome::Replacement(it), None) => it.install(disk).await,
             (Outcome::Unavailable, _) => return Err("unavailable".to_owned()),
+            (Outcome::Lacks(offset), _) => return Err(format!("no source has {offset}")),
             _ => return Err(format!("nothing fits {:?}", survey.damage)),
         };
         installed.map_err(|error| error.to_string())?;
@@ -230,7 +235,7 @@ async fn repair(
 
 fn source(disk: &MemoryDisk) -> Source<'_> {
     Box::new(move |offset| {
-        Box::pin(async move { Some(salvage(disk, DIRECTORY, TOPIC_ID, offset, 2000).await.unwrap().into()) })
+        Box::pin(async move { salvage(disk, DIRECTORY, TOPIC_ID, offset, 2000).await.ok().map(Into::into) })
     })
 }
 
@@ -239,7 +244,9 @@ pub(crate) fn findings(world: &World, layout: &LogLayout) -> Vec<String> {
     let survey = |it| world.executor.block_on(Survey::of(&world.disk, layout, it, &())).unwrap();
     let surveys = layout.segments.iter().copied().map(survey);
     let doubtful = surveys.filter(|it| !it.is_intact() || it.epoch_conflict.is_some());
-    doubtful.map(|it| format!("{:?} {:?} {:?}", it.damage, it.faults, it.epoch_conflict)).collect()
+    doubtful
+        .map(|it| format!("{:?} {:?} {:?} {:?}", it.damage, it.faults, it.strays, it.epoch_conflict))
+        .collect()
 }
 
 /// No single bit turns one into another.
@@ -345,7 +352,8 @@ fn a_repair_survives_a_power_loss_at_every_step() {
                     Some(open) => open.layout(),
                     None => of_files.await.unwrap(),
                 };
-                layout.segments.truncate(3);
+                // To an open log's layout, the last segment's file would then be a stray.
+                layout.segments.truncate(if open.is_some() { 4 } else { 3 });
                 repair(&disk, &layout, open.as_ref(), &intact).await.unwrap();
             });
             world.executor.run_for(steps);

@@ -18,6 +18,9 @@ use crate::placement::PartitionId;
 
 /// How often a segment in use is given time to be sealed, before the whole replica is fetched instead.
 const SEAL_WAITS_MAX: u32 = 12;
+/// A segment with unreadable blocks is examined again after this many waits for a source at most, which take
+/// about ten minutes.
+const SOURCE_WAITS_MAX: u32 = 128;
 
 pub(super) enum Verdict {
     /// Also if the segment is gone, or the whole log is offline.
@@ -32,9 +35,19 @@ pub(super) struct Diagnosis {
     /// Its findings hold until this changes.
     version: FilesVersion,
     seal_waits: u32,
-    /// A repair has failed to fit, and this is the examination after it.
-    has_misfit: bool,
     is_outdated: bool,
+    tried: Tried,
+}
+
+/// What outlasts an examination.
+#[derive(Clone, Copy, Default)]
+struct Tried {
+    /// A repair has failed to fit.
+    has_misfit: bool,
+    has_stepped_down: bool,
+    source_waits: u32,
+    /// A repair is pointless until a source has this offset.
+    lacking_offset: Option<i64>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +61,7 @@ pub(super) enum Obstacle {
     Fenced,
     #[error("no other replica has these records intact; start any that are down")]
     Unavailable,
-    #[error("the other replicas have compacted these records differently, and none is in sync to take over")]
+    #[error("it cannot be repaired in place, and no other replica is in sync to take over")]
     Misfit,
     #[error("{0}")]
     Failure(String),
@@ -60,6 +73,8 @@ struct Attempt<'a> {
     log: Rc<Log>,
     layout: LogLayout,
     version: FilesVersion,
+    /// The latest attempts have all ended with an error.
+    keeps_failing: bool,
 }
 
 impl Healer {
@@ -68,6 +83,7 @@ impl Healer {
         id: PartitionId,
         base_offset: i64,
         known: Option<Box<Diagnosis>>,
+        keeps_failing: bool,
     ) -> Verdict {
         let partition = match self.partitions.get(id) {
             Ok(partition) => partition,
@@ -93,7 +109,18 @@ impl Healer {
             return if has_dir_failed { Verdict::Intact } else { Verdict::Blocked(None, Obstacle::Fenced) };
         }
         let (layout, version) = (partition.layout_of(&log), partition.files_version());
-        Attempt { healer: self, partition, log, layout, version }.run(base_offset, known).await
+        Attempt { healer: self, partition, log, layout, version, keeps_failing }.run(base_offset, known).await
+    }
+}
+
+impl Diagnosis {
+    /// A read error may end by itself. That is cheap to find out only if the file could not be opened.
+    fn await_source(mut self: Box<Self>) -> Verdict {
+        self.tried.source_waits += 1;
+        let waits = self.tried.source_waits;
+        let is_due = waits.is_power_of_two() || waits.is_multiple_of(SOURCE_WAITS_MAX);
+        self.is_outdated = self.survey.file_error.is_some() || (self.survey.has_read_error() && is_due);
+        Verdict::Blocked(Some(self), Obstacle::Unavailable)
     }
 }
 
@@ -111,23 +138,55 @@ impl Attempt<'_> {
                 && !is_deleted
                 && it.survey.segment.is_sealed == segment.is_sealed
         };
-        let has_misfit = known.as_ref().is_some_and(|it| it.has_misfit);
+        let tried = known.as_ref().map(|it| it.tried).unwrap_or_default();
         let result = match known.filter(|it| is_current(it)) {
             Some(diagnosis) => self.repair(diagnosis).await,
-            None => self.examine(base_offset, has_misfit).await,
+            None => self.examine(base_offset, tried).await,
         };
-        result.unwrap_or_else(|error| match self.has_changed(base_offset) {
-            true => Verdict::Blocked(None, Obstacle::Unsettled),
-            false => Verdict::Blocked(None, Obstacle::Failure(error.to_string())),
-        })
+        match result {
+            Ok(verdict) => verdict,
+            Err(_) if self.has_changed(base_offset) => Verdict::Blocked(None, Obstacle::Unsettled),
+            Err(error) => self.fail(base_offset, &error).await,
+        }
     }
 
-    async fn examine(&self, base_offset: i64, has_misfit: bool) -> Result<Verdict, Error> {
+    /// A segment that can be neither checked nor repaired is left to a whole copy, unless a shortage is the cause.
+    async fn fail(&self, base_offset: i64, error: &Error) -> Verdict {
+        if self.keeps_failing
+            && error.damaged_file().is_some()
+            && !self.partition.log_dir().probe_failed().await
+            && self.is_intact_elsewhere(base_offset).await
+        {
+            self.partition.replace(Replaced::Damaged);
+            // A long pause would keep the finding after the copy.
+            return Verdict::Blocked(None, Obstacle::Busy);
+        }
+        Verdict::Blocked(None, Obstacle::Failure(error.to_string()))
+    }
+
+    /// Leaving the ISR only does harm if its other members have the same fault.
+    async fn is_intact_elsewhere(&self, base_offset: i64) -> bool {
+        let offset = base_offset.max(self.layout.start_offset);
+        self.healer.is_intact_in_isr(self.partition.id(), offset).await
+            && !self.partition.is_log_replaced(&self.log)
+    }
+
+    async fn examine(&self, base_offset: i64, tried: Tried) -> Result<Verdict, Error> {
         let (disk, segment) = (self.partition.log_dir().disk.clone(), self.layout.segment(base_offset));
-        let survey = Survey::of(&*disk, &self.layout, segment.expect("the log has the segment"), &()).await?;
+        let mut survey =
+            Survey::of(&*disk, &self.layout, segment.expect("the log has the segment"), &()).await?;
+        // A survey does not see what follows the last segment's batches. If its file is longer than the log
+        // knows, the strays may be its successors.
+        let needs_file = survey.damage.is_empty() || survey.file_error.is_some();
+        if needs_file && (!survey.segment.is_sealed || !survey.strays.is_empty()) {
+            self.log.check_active_file().await?;
+        }
         if self.has_changed(base_offset) {
             return Ok(Verdict::Blocked(None, Obstacle::Unsettled));
         }
+        // The log may have rolled since the layout was taken.
+        let layout = self.log.layout();
+        survey.strays.retain(|it| layout.is_stray(*it));
         if survey.explains_gap {
             accept_gaps(&*disk, &self.layout).await?;
         }
@@ -140,14 +199,29 @@ impl Attempt<'_> {
             return Ok(Verdict::Intact);
         }
         let findings = findings::of_survey(self.partition.dir(), &survey);
-        let diagnosis =
-            Diagnosis { survey, version: self.version, seal_waits: 0, has_misfit, is_outdated: false };
+        let diagnosis = Diagnosis { survey, version: self.version, seal_waits: 0, is_outdated: false, tried };
         Ok(Verdict::Damaged(Box::new(diagnosis), findings))
     }
 
     async fn repair(&self, mut diagnosis: Box<Diagnosis>) -> Result<Verdict, Error> {
         let (survey, disk) = (&diagnosis.survey, self.partition.log_dir().disk.clone());
         let sources = self.healer.sources(&self.partition, Some(&self.log));
+        // Consumers would wait for the copy of a whole segment. Once is enough, or two such replicas would take turns.
+        if survey.file_error.is_some()
+            && !diagnosis.tried.has_stepped_down
+            && self.partition.check_leader().is_ok()
+            && self.is_intact_elsewhere(survey.segment.base_offset).await
+        {
+            diagnosis.tried.has_stepped_down = true;
+            self.partition.replace(Replaced::AsLeader);
+            return Ok(Verdict::Blocked(Some(diagnosis), Obstacle::Busy));
+        }
+        if let Some(offset) = diagnosis.tried.lacking_offset.filter(|it| *it >= self.layout.start_offset)
+            && survey.has_read_error()
+            && !sources.have(offset).await
+        {
+            return Ok(diagnosis.await_source());
+        }
         if !survey.damage.is_empty() && !survey.segment.is_sealed && !sources.is_empty() {
             diagnosis.seal_waits += 1;
             self.seal(survey.segment.base_offset, diagnosis.seal_waits).await?;
@@ -159,10 +233,14 @@ impl Attempt<'_> {
             Outcome::Unavailable if self.accept_shared_gap(survey).await? => {
                 Ok(Verdict::Blocked(None, Obstacle::Busy))
             }
-            Outcome::Unavailable => Ok(Verdict::Blocked(Some(diagnosis), Obstacle::Unavailable)),
+            Outcome::Unavailable => Ok(diagnosis.await_source()),
+            Outcome::Lacks(offset) => {
+                diagnosis.tried.lacking_offset = Some(offset);
+                Ok(diagnosis.await_source())
+            }
             Outcome::Misfit => {
                 // The first time, more may have been damaged since the examination.
-                let is_certain = std::mem::replace(&mut diagnosis.has_misfit, true);
+                let is_certain = std::mem::replace(&mut diagnosis.tried.has_misfit, true);
                 if is_certain && !self.has_changed(diagnosis.survey.segment.base_offset) {
                     self.partition.replace(Replaced::Damaged);
                 }
@@ -231,7 +309,11 @@ impl Attempt<'_> {
         let (partition, log_dir) = (&self.partition, self.partition.log_dir());
         if let Err(error) = self.log.install(replacement, self.version.swaps).await {
             Replacement::discard(&*log_dir.disk, &self.layout).await;
-            return Err(error);
+            // A rename that has failed counts as a swap too, which would hide the error for good.
+            return match error {
+                Error::Io { .. } => Ok(self.fail(survey.segment.base_offset, &error).await),
+                _ => Err(error),
+            };
         }
         let findings = findings::of_repair(partition.dir(), survey, replacement);
         partition.record_repair(&self.log).await;

@@ -21,6 +21,8 @@ use crate::placement::PartitionId;
 /// Each reads or copies a segment at full speed.
 const ATTEMPTS_MAX: usize = 4;
 const REPAIRS_KEPT: usize = 100;
+/// After this many failures in a row, which take several seconds, the whole replica is fetched instead.
+const FAILURES_MAX: u32 = 5;
 /// For attempts that cost only a few requests.
 const CHEAP_BACKOFF: Backoff = Backoff::from_millis(100, 5000);
 /// For those that may read and copy the segment again.
@@ -43,6 +45,8 @@ struct Case {
     /// The first attempt at a repair has failed.
     is_lasting: bool,
     retries: u32,
+    /// How many attempts in a row have ended with an error.
+    errors: u32,
     due_ns: u64,
     failures: FailureStreak,
 }
@@ -123,8 +127,10 @@ impl Cases {
                 continue;
             }
             let _turn = self.turns.acquire_one().await;
-            let diagnosis = self.with_case(id, base_offset, |it| it.diagnosis.take());
-            let attempt = async move |healer: Rc<Healer>| healer.attempt(id, base_offset, diagnosis).await;
+            let (diagnosis, errors) = self.with_case(id, base_offset, |it| (it.diagnosis.take(), it.errors));
+            let attempt = async move |healer: Rc<Healer>| {
+                healer.attempt(id, base_offset, diagnosis, errors >= FAILURES_MAX).await
+            };
             let verdict = on(&self.context, self.context.owner(id), attempt).await;
             self.record(id, base_offset, verdict);
         }
@@ -195,10 +201,12 @@ impl Case {
 
     fn defer(&mut self, obstacle: &Obstacle) {
         let is_costly = matches!(obstacle, Obstacle::Misfit | Obstacle::Failure(_));
-        let delay =
-            if is_costly { COSTLY_BACKOFF } else { CHEAP_BACKOFF }.delay(self.retries, host().random());
+        let retries = if matches!(obstacle, Obstacle::Failure(_)) { self.errors } else { self.retries };
+        let delay = if is_costly { COSTLY_BACKOFF } else { CHEAP_BACKOFF }.delay(retries, host().random());
         self.due_ns = host().now_ns() + delay.as_nanos() as u64;
         self.retries = self.retries.saturating_add(1);
+        self.errors =
+            if matches!(obstacle, Obstacle::Failure(_)) { self.errors.saturating_add(1) } else { 0 };
         self.is_lasting |= match obstacle {
             // A scrub that ended now would call the segment intact.
             Obstacle::Unsettled if self.findings.is_empty() => false,

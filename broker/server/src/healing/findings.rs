@@ -11,6 +11,14 @@ use storage::verify::Survey;
 const PLACES_MAX: usize = 8;
 
 pub(super) fn of_survey(log: &LogIdentity, survey: &Survey) -> Vec<ScrubFinding> {
+    of_segment(log, survey).into_iter().chain(survey.strays.iter().map(|it| of_stray(log, *it))).collect()
+}
+
+fn of_stray(log: &LogIdentity, base_offset: i64) -> ScrubFinding {
+    new(log, segment_file_name(base_offset, SegmentFile::Log), "the log has no such segment".to_owned())
+}
+
+fn of_segment(log: &LogIdentity, survey: &Survey) -> Vec<ScrubFinding> {
     let file = segment_file_name(survey.segment.base_offset, SegmentFile::Log);
     let places = survey.damage.chunks(if survey.damage.len() > PLACES_MAX { usize::MAX } else { 1 });
     let damage = places.map(|places| {
@@ -45,7 +53,7 @@ pub(super) fn of_repair(log: &LogIdentity, survey: &Survey, replacement: &Replac
             false => left.offsets.start <= it.last_offset && it.first_offset < left.offsets.end,
         })
     };
-    let mut findings = of_survey(log, survey);
+    let mut findings = of_segment(log, survey);
     findings.retain(|it| !is_left(it));
     for ScrubFinding { file, first_offset, last_offset, cause, .. } in &findings {
         match *first_offset >= 0 {
@@ -54,6 +62,10 @@ pub(super) fn of_repair(log: &LogIdentity, survey: &Survey, replacement: &Replac
             }
             false => tracing::warn!(partition = %log, file, cause, "rebuilt a damaged file"),
         }
+    }
+    for stray in replacement.strays.iter().map(|it| of_stray(log, *it)) {
+        tracing::warn!(partition = %log, file = stray.file, "renamed a file that is no segment of the log to *.stray");
+        findings.push(stray);
     }
     findings
 }

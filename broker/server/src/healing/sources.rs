@@ -1,6 +1,6 @@
 //! Where a repair gets intact batches: the other replicas, and the tier.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -27,8 +27,15 @@ pub(super) struct Sources<'a> {
     list: Vec<Source<'a>>,
     in_sync: usize,
     tier: Option<usize>,
+    responses: Rc<Responses>,
+}
+
+#[derive(Default)]
+struct Responses {
     /// The brokers that have not responded, and are not asked again.
-    silent: Rc<RefCell<BTreeSet<i32>>>,
+    silent: RefCell<BTreeSet<i32>>,
+    /// A broker has responded without an error.
+    has_any: Cell<bool>,
 }
 
 impl<'a> Sources<'a> {
@@ -37,7 +44,16 @@ impl<'a> Sources<'a> {
     }
 
     pub(super) fn has_any_responded(&self) -> bool {
-        self.silent.borrow().len() + self.tier.iter().len() < self.list.len()
+        self.responses.has_any.get()
+    }
+
+    pub(super) async fn have(&self, offset: i64) -> bool {
+        for source in &self.list {
+            if source(offset).await.is_some_and(|it| !it.is_empty()) {
+                return true;
+            }
+        }
+        false
     }
 
     pub(super) fn repair<'r>(&'r self, disk: &'r dyn Disk, layout: &'r LogLayout) -> Repair<'r, 'a> {
@@ -62,15 +78,15 @@ impl Healer {
         partition: &'a Rc<Partition>,
         log: Option<&'a Rc<Log>>,
     ) -> Sources<'a> {
-        let (id, silent) = (partition.id(), Rc::<RefCell<BTreeSet<i32>>>::default());
+        let (id, responses) = (partition.id(), Rc::<Responses>::default());
         let (mut eligible, mut others) = (Vec::new(), Vec::new());
         if let Some(state) = self.context.partition_state(id) {
             let peers = state.replicas.iter().copied().filter(|it| *it != self.context.config.node_id);
             (eligible, others) = peers.partition(|it| is_eligible(&state, *it));
         }
         let of_broker = |broker: i32| -> Source<'a> {
-            let silent = silent.clone();
-            Box::new(move |offset| Box::pin(self.read_unless_silent(broker, id, offset, silent.clone())))
+            let responses = responses.clone();
+            Box::new(move |offset| Box::pin(self.read_unless_silent(broker, id, offset, responses.clone())))
         };
         let of_tier = |log: &'a Rc<Log>| -> Source<'a> {
             Box::new(move |offset| Box::pin(partition.read_copy(log, offset)))
@@ -81,7 +97,7 @@ impl Healer {
         list.extend(tiered.map(of_tier));
         let in_sync = list.len();
         list.extend(others.into_iter().map(of_broker));
-        Sources { list, in_sync, tier, silent }
+        Sources { list, in_sync, tier, responses }
     }
 
     /// The other registered replicas that have records from `offset` on, or do not respond.
@@ -99,24 +115,43 @@ impl Healer {
         holders
     }
 
+    /// Whether another member of the ISR can read the records at `offset`.
+    pub(super) async fn is_intact_in_isr(&self, id: PartitionId, offset: i64) -> bool {
+        let isr = self.context.partition_state(id).map(|it| it.isr.to_vec()).unwrap_or_default();
+        for broker in isr.into_iter().filter(|it| *it != self.context.config.node_id) {
+            if self
+                .read_unless_silent(broker, id, offset, Rc::default())
+                .await
+                .is_some_and(|it| !it.is_empty())
+            {
+                return true;
+            }
+        }
+        false
+    }
+
     async fn read_unless_silent(
         &self,
         broker: i32,
         id: PartitionId,
         offset: i64,
-        silent: Rc<RefCell<BTreeSet<i32>>>,
+        responses: Rc<Responses>,
     ) -> Option<Bytes> {
         let is_up = self.context.image.borrow().brokers.get(&broker).is_some_and(|it| !it.is_fenced);
-        let is_asked = is_up && !silent.borrow().contains(&broker);
-        let records = if is_asked { self.read(broker, id, offset).await } else { None };
-        silent.borrow_mut().extend(records.is_none().then_some(broker));
-        records
+        let is_asked = is_up && !responses.silent.borrow().contains(&broker);
+        let response = if is_asked { self.read(broker, id, offset).await } else { None };
+        // After an error, the broker may still have other offsets, in a file that it can read.
+        responses.silent.borrow_mut().extend(response.is_none().then_some(broker));
+        response?.ok().inspect(|_| responses.has_any.set(true))
     }
 
-    async fn read(&self, broker: i32, id: PartitionId, offset: i64) -> Option<Bytes> {
+    async fn read(&self, broker: i32, id: PartitionId, offset: i64) -> Option<Result<Bytes, ErrorCode>> {
         let request = ReadReplicaRequest { topic_id: id.topic, partition: id.index, offset };
         match self.brokers.send_to_broker::<_, ReadReplicaResponse>(broker, Lane::Repairs, &request).await {
-            Ok(response) => ErrorCode(response.error_code).is_none().then_some(response.records),
+            Ok(response) => Some(match ErrorCode(response.error_code) {
+                ErrorCode::NONE => Ok(response.records),
+                code => Err(code),
+            }),
             Err(BrokerError::Peer(PeerError::UnsupportedApi { .. })) => self.fetch(broker, id, offset).await,
             Err(_) => None,
         }
@@ -124,16 +159,14 @@ impl Healer {
 
     /// Apache Kafka and earlier versions serve a consumer's fetch. If the brokers lack that permission, their
     /// leader serves a follower's, and learns this replica's true position again from its next one.
-    async fn fetch(&self, broker: i32, id: PartitionId, offset: i64) -> Option<Bytes> {
+    async fn fetch(&self, broker: i32, id: PartitionId, offset: i64) -> Option<Result<Bytes, ErrorCode>> {
         let as_consumer = ReplicaState { replica_id: DEBUGGING_REPLICA_ID, ..ReplicaState::default() };
         let mut fetched = self.fetch_as(as_consumer, broker, id, offset).await?;
         if fetched == Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
             let (replica_id, replica_epoch) = (self.context.config.node_id, self.context.broker_epoch());
             fetched = self.fetch_as(ReplicaState { replica_id, replica_epoch }, broker, id, offset).await?;
         }
-        fetched
-            .or_else(|code| if code == ErrorCode::OFFSET_OUT_OF_RANGE { Ok(Bytes::new()) } else { Err(code) })
-            .ok()
+        Some(if fetched == Err(ErrorCode::OFFSET_OUT_OF_RANGE) { Ok(Bytes::new()) } else { fetched })
     }
 
     async fn fetch_as(

@@ -2,13 +2,15 @@
 
 use std::cell::Cell;
 
-/// Why a whole replica is to be fetched again.
+/// Why a replica leaves the ISR, usually to be fetched again in full.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Replaced {
     /// It still serves its other records, which is better than a partition without a leader.
     Damaged,
     /// It cannot be opened or written, or lacks acknowledged records.
     Unusable,
+    /// It cannot read a segment. It only makes way for another leader, and is then repaired in place.
+    AsLeader,
 }
 
 #[derive(Default)]

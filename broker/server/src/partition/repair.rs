@@ -26,7 +26,7 @@ pub(crate) struct FilesVersion {
     pub(crate) swaps: u64,
 }
 
-/// The base offset of the segment that has the damaged or missing file, if that is the cause of `error`.
+/// The base offset of the segment that has the damaged, missing or inaccessible file, if that is the cause of `error`.
 pub(crate) fn damaged_segment(error: &Error) -> Option<i64> {
     parse_segment_file_name(error.damaged_file()?).map(|(base_offset, ..)| base_offset)
 }
@@ -40,7 +40,7 @@ async fn read_supply(log: &Rc<Log>, offset: i64) -> Result<Bytes, Error> {
 }
 
 impl Partition {
-    /// Starts a repair if a read error shows damage.
+    /// Has a segment examined after any read error but a shortage.
     pub(crate) fn repair_if_corrupt(self: &Rc<Self>, error: &Error) {
         match damaged_segment(error) {
             Some(base_offset) => self.suspect(base_offset),
@@ -153,13 +153,15 @@ impl Partition {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
         let log_dir = self.log_dir();
+        let mut readable = Ok(());
         for directory in [self.dir.directory(), self.old_log().name().to_owned()] {
-            let batches = salvage(&*log_dir.disk, &directory, self.dir.topic_id, offset, SUPPLY_BYTES).await;
-            match batches.map_err(|error| error_code(&error))? {
-                batches if batches.is_empty() => {}
-                batches => return Ok(batches.into()),
+            match salvage(&*log_dir.disk, &directory, self.dir.topic_id, offset, SUPPLY_BYTES).await {
+                Ok(batches) if batches.is_empty() => {}
+                Ok(batches) => return Ok(batches.into()),
+                Err(error) => readable = Err(error_code(&error)),
             }
         }
+        readable?;
         // A gap that all replicas share is accepted, so each has to show its own.
         match self.log().and_then(|log| log.refused_gap().filter(|it| it.contains(&offset)).zip(Some(log))) {
             Some((gap, log)) => Ok(read_supply(&log, gap.end).await.unwrap_or_default()),

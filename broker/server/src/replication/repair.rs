@@ -93,7 +93,11 @@ impl Repair {
         if self.repair_while_electable().await? {
             return self.resume(false).await;
         }
-        tracing::warn!(partition = %dir, "the replica is corrupt and is taken offline; its files are kept until another broker leads");
+        if cause == Replaced::AsLeader {
+            tracing::warn!(partition = %dir, "asking the controller for another leader: this replica cannot read a segment");
+        } else {
+            tracing::warn!(partition = %dir, "the replica is corrupt and is taken offline; its files are kept until another broker leads");
+        }
         if is_new {
             self.assign(Uuid::from_random(Uuid::from_u64_pair(host().random(), host().random()).0)).await?;
         }
@@ -143,6 +147,9 @@ impl Repair {
         let (mut retries, mut due_ns) = (0, 0);
         loop {
             let has_other_leader = self.has_other_leader()?;
+            if has_other_leader && cause == Replaced::AsLeader {
+                return Some(Wait::Needless);
+            }
             // A new leader is up, which it may not have been at the last try.
             if has_other_leader || host().now_ns() >= due_ns {
                 if self.repair_files().await {
@@ -159,8 +166,8 @@ impl Repair {
             }
             // All in-sync replicas have left the ISR at the same time.
             if self.partition_state()?.leader == NO_LEADER
-                && cause == Replaced::Damaged
-                && !self.partition.has_failed()
+                && cause != Replaced::Unusable
+                && (cause == Replaced::AsLeader || !self.partition.has_failed())
             {
                 return Some(Wait::Needless);
             }
@@ -183,6 +190,8 @@ impl Repair {
             let repaired = healer.repair_offline(partition, &cause).await;
             if !repaired.inspect_err(|error| self.report_file_error(error)).unwrap_or(false) {
                 match damaged_segment(&cause) {
+                    // Nothing is lost, and an operator may have restored the access.
+                    _ if cause.is_inaccessible() => {}
                     Some(offset) if self.may_end_at(offset).await => {
                         partition.history.accept_shortfall(offset)
                     }

@@ -4,6 +4,7 @@
 //! and in half of the rounds without a reader, all replicas must become whole again.
 
 mod plan;
+mod surplus;
 mod workload;
 
 use std::cell::Cell;
@@ -43,6 +44,7 @@ pub fn run(seed: u64, is_verbose: bool) -> u64 {
             // Catalogues are written every five seconds.
             run.world.run_for(Duration::from_millis(1000 + run.random.below(6000)));
             run.damage_and_heal(&workload);
+            run.add_surplus_and_heal();
         }
         run.check_all_replicas(&workload);
         run.world.digest()

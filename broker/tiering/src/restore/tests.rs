@@ -38,8 +38,12 @@ impl Bucket {
 
     /// Copies a segment as Apache Kafka does, from a log with the history `epochs`.
     fn copy(&self, offsets: Range<i64>, epochs: &[(i32, i64)]) -> RemoteSegment {
-        let mut batch =
-            BatchBuilder::new(BatchHeader { base_offset: offsets.start, ..BatchHeader::default() });
+        let leader_epoch = history(epochs).epoch_at(offsets.start).unwrap_or(-1);
+        let mut batch = BatchBuilder::new(BatchHeader {
+            base_offset: offsets.start,
+            leader_epoch,
+            ..BatchHeader::default()
+        });
         offsets.clone().for_each(|_| _ = batch.append(0, None, Some(b"value"), &[]).unwrap());
         let (bytes, mut own) = (batch.build().unwrap(), history(epochs));
         own.truncate_start(offsets.start);
@@ -201,8 +205,7 @@ fn without_a_trailer_the_batches_reveal_corruption() {
     assert_eq!(check(), Ok(()));
     let key = bucket.key(&segment, ObjectKind::Log);
     let original = bucket.store.contents(&key).unwrap();
-    // No checksum of Kafka's covers the leader epoch.
-    for at in (0..12).chain(16..original.len()) {
+    for at in 0..original.len() {
         let mut bytes = original.to_vec();
         bytes[at] ^= 1;
         bucket.store.insert(&key, bytes);

@@ -23,6 +23,8 @@ pub enum Damage {
     /// Reads fail until the sector is written again.
     UnreadableSector(u64),
     Truncation(u64),
+    /// The file can no longer be opened, as if it belonged to another user.
+    NoPermission,
 }
 
 /// Sparse file content. Unwritten ranges read as zeros.
@@ -32,6 +34,7 @@ pub(super) struct Image {
     pub(super) len: u64,
     /// The positions of the sectors that cannot be read.
     unreadable: BTreeSet<u64>,
+    pub(super) lacks_permission: bool,
 }
 
 impl Image {
@@ -42,6 +45,7 @@ impl Image {
             Damage::ZeroedSector(position) => self.store(sector(position), &[0; SECTOR_BYTES]),
             Damage::UnreadableSector(position) => _ = self.unreadable.insert(sector(position)),
             Damage::Truncation(len) => self.set_len(len.min(self.len)),
+            Damage::NoPermission => self.lacks_permission = true,
         }
     }
 

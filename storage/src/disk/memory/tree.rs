@@ -110,7 +110,10 @@ impl Tree {
         if to.strip_prefix(from).is_some_and(|rest| rest.starts_with('/')) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        if self.find(to).is_ok_and(|target| self.is_directory(target) || self.is_directory(node)) {
+        if !self.is_directory(node) && self.find(to).is_ok_and(|target| self.is_directory(target)) {
+            return Err(io::ErrorKind::IsADirectory.into());
+        }
+        if self.is_directory(node) && self.find(to).is_ok() {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         let (from, to) = (self.place(from)?, self.place(to)?);

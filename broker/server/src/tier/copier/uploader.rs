@@ -1,5 +1,6 @@
 //! Uploads a segment's bytes. The core only starts the reads: a helper thread verifies each part, and the
-//! store's threads send it while the next is read.
+//! store's threads send it while the next is read. Every replica deletes its files once the copy is finished, so
+//! damage on the leader's disk would otherwise replace the intact records.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -12,7 +13,7 @@ use reactor::offload::offload_to;
 use reactor::timeout::with_timeout;
 use storage::format::{Corruption, SegmentFile, segment_file_name};
 use storage::log::ExportedSegment;
-use tiering::copy::SegmentVerifier;
+use storage::verify::StreamVerifier;
 use tiering::layout::LogChecksums;
 use tiering::store::{Store, StoreError, StoreFuture};
 
@@ -34,6 +35,12 @@ pub(super) struct Uploader {
     part_bytes: usize,
 }
 
+/// What is known of the parts so far.
+struct Checks {
+    verifier: StreamVerifier,
+    checksums: LogChecksums,
+}
+
 impl Uploader {
     pub(super) fn new(context: &Rc<CoreContext>, store: &Rc<dyn Store>, config: &TieringConfig) -> Self {
         let budget = Rc::new(UploadBudget::new(context, config));
@@ -53,15 +60,15 @@ impl Uploader {
     ) -> Result<LogChecksums, TaskError> {
         let size = segment.info.bytes as usize;
         let mut multipart = if size > self.part_bytes { Some(self.store.upload(key).await?) } else { None };
-        let mut verifier = SegmentVerifier::new(segment.info.base_offset..segment.info.next_offset);
+        let mut checks = Checks { verifier: segment.verifier(), checksums: LogChecksums::default() };
         let mut in_flight = VecDeque::new();
         // Compaction may have left an empty segment, which needs an object too.
         for position in (0..size.max(1)).step_by(self.part_bytes) {
             let bytes = self.part_bytes.min(size - position);
             self.budget.reserve(bytes).await;
-            let read = read_part(segment, position, bytes, verifier, check).await;
+            let read = read_part(segment, position, bytes, checks, check).await;
             let part;
-            (part, verifier) = read.inspect_err(|_| self.budget.release(bytes))?;
+            (part, checks) = read.inspect_err(|_| self.budget.release(bytes))?;
             let sending = match &mut multipart {
                 Some(upload) => upload.put_part(part),
                 None => self.store.put(key, part),
@@ -76,13 +83,11 @@ impl Uploader {
         for sent in in_flight {
             await_part(sent, check).await?;
         }
-        let next_offset = verifier.next_offset();
-        let checksums = verifier.finish().map_err(|found| corrupt(segment, found))?;
-        segment.check_end(next_offset).await?;
+        segment.check_end(checks.verifier.next_offset()).await?;
         if let Some(upload) = multipart {
             upload.complete().await?;
         }
-        Ok(checksums)
+        Ok(checks.checksums)
     }
 
     /// A task of its own releases the budget, since the upload may fail first or be waiting for more.
@@ -113,15 +118,19 @@ async fn read_part(
     segment: &ExportedSegment,
     position: usize,
     bytes: usize,
-    mut verifier: SegmentVerifier,
+    mut checks: Checks,
     check: &dyn Fn() -> Result<(), TaskError>,
-) -> Result<(Vec<Bytes>, SegmentVerifier), TaskError> {
+) -> Result<(Vec<Bytes>, Checks), TaskError> {
+    segment.confirm_length(&checks.verifier).await?;
     let mut part = Vec::new();
     for done in (0..bytes).step_by(READ_BYTES) {
         check()?;
         part.push(segment.read((position + done) as u64, READ_BYTES.min(bytes - done)).await?);
     }
-    let verify = move || part.iter().try_for_each(|it| verifier.update(it)).map(|()| (part, verifier));
+    let verify = move || {
+        part.iter().for_each(|it| checks.checksums.update(it));
+        part.iter().try_for_each(|it| checks.verifier.update(it)).map(|()| (part, checks))
+    };
     offload_to(Pool::Worker, verify).await.map_err(|found| corrupt(segment, found))
 }
 

@@ -148,7 +148,9 @@ impl Blow {
             _ => random.below(batch.positions.end - batch.positions.start),
         };
         let position = batch.positions.start + within;
-        let damage = any_damage(position, random);
+        // Nothing shows where an inaccessible last segment ends, so its replica cannot heal without a leader.
+        let is_refused = offsets.end < i64::MAX && random.one_in(5);
+        let damage = if is_refused { Some(Damage::NoPermission) } else { any_damage(position, random) };
         let sector = position - position % SECTOR_BYTES;
         let hit = match damage {
             Some(Damage::FlippedBit(..)) => position..position + 1,
@@ -156,7 +158,7 @@ impl Blow {
             Some(Damage::UnreadableSector(_)) => position / 4096 * 4096..(position / 4096 + 1) * 4096,
             Some(Damage::ZeroedSector(_)) => sector..sector + SECTOR_BYTES,
             Some(Damage::Truncation(_)) => position..u64::MAX,
-            None => 0..u64::MAX,
+            Some(Damage::NoPermission) | None => 0..u64::MAX,
         };
         // Only neighbors that leave no room show a change in these fields.
         let is_enclosed =

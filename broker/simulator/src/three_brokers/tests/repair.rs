@@ -11,6 +11,7 @@ use super::*;
 use crate::stored_log::{Cleanup, StoredLog, base_offsets};
 
 mod identity;
+mod unreadable;
 
 const DIRECTORY: &str = "orders-0";
 const SECOND_SEGMENT: &str = "orders-0/00000000000000000002.log";

@@ -52,6 +52,8 @@ impl<'a> Segment<'a> {
         };
         let path = dir.join(segment_file_name(segment.base_offset, SegmentFile::Log));
         let survey = poll_ready(Survey::of(&PlainDisk(dir), layout, segment, &inspector));
+        // A file that cannot be opened is not known to be corrupt.
+        let survey = survey.and_then(|it| it.file_error.clone().map_or(Ok(it), Err));
         let survey = survey.map_err(|error| unreadable(&path, &std::io::Error::other(error)))?;
         let is_last = layout.segments.last() == Some(&segment);
         Ok(Self { dir, path, layout, durability, is_last, survey, invalid: inspector.invalid.into_inner() })

@@ -109,17 +109,29 @@ fn a_large_segment_is_uploaded_in_parts_within_the_budget() {
 #[test]
 #[ignore = "slow"]
 fn a_corrupt_segment_is_copied_from_another_replica() {
+    check_copy_after_flip(2000);
+}
+
+#[test]
+fn a_changed_leader_epoch_is_repaired_before_it_is_copied() {
+    check_copy_after_flip(13);
+}
+
+fn check_copy_after_flip(position: u64) {
     let mut cluster = Cluster::of_three(&[]);
     cluster.stop_store();
     cluster.create(TOPIC, &[&[1, 2, 3]], &[]);
     cluster.produce(ORDERS, 9);
     cluster.run_seconds(2);
-    cluster.node(1).disk.flip_bit(&format!("{TOPIC}-0/{:020}.log", 0), 2000, 0);
+    let path = format!("{TOPIC}-0/{:020}.log", 0);
+    let written = cluster.node(1).disk.contents(&path).unwrap();
+    cluster.node(1).disk.flip_bit(&path, position, 0);
     cluster.bucket.heal();
     cluster.wait_for_local_start(2, ORDERS, 8);
     cluster.run.wait_for_full_isr();
     cluster.check_tier();
     cluster.check_records(cluster.leader(ORDERS), ORDERS, 0..9);
+    assert!(cluster.bucket.objects.contents(&cluster.keys(TOPIC, ".log")[0]).unwrap() == written);
 }
 
 #[test]
