@@ -96,6 +96,63 @@ fn a_compatible_reader_accepts_what_the_writer_does() {
     assert!(compatible > 2 * samples.len(), "{compatible}");
 }
 
+/// Replaces or removes one keyword, at any depth.
+fn edit(random: &mut Random, keywords: &[&str], text: &mut Value) {
+    let mut children: Vec<&mut Value> = Vec::new();
+    for (keyword, value) in text.as_object_mut().into_iter().flatten() {
+        match (keyword.as_str(), value) {
+            ("properties" | "patternProperties" | "dependentSchemas", Value::Object(members)) => {
+                children.extend(members.values_mut());
+            }
+            ("allOf" | "anyOf" | "oneOf" | "prefixItems", Value::Array(branches)) => {
+                children.extend(branches)
+            }
+            ("const" | "dependentRequired", _) => {}
+            (_, value) => children.push(value),
+        }
+    }
+    children.retain(|it| it.is_object());
+    if !children.is_empty() && random.below(3) > 0 {
+        let index = random.below(children.len());
+        return edit(random, keywords, children[index]);
+    }
+    let members = text.as_object_mut().unwrap();
+    if !members.is_empty() && random.below(2) == 0 {
+        let keyword = members.keys().nth(random.below(members.len())).unwrap().clone();
+        members.remove(&keyword);
+    } else {
+        members.extend(schema(random, keywords, 1).as_object().cloned().into_iter().flatten().take(1));
+    }
+}
+
+/// Confluent's lax rules do not apply below `then`, which it does not analyze.
+#[test]
+fn below_an_unanalyzed_keyword_a_compatible_verdict_is_a_guarantee() {
+    let (keywords, mut random) =
+        (EXACT.split(' ').chain(OTHERS.split(' ')).collect::<Vec<_>>(), Random::new(1));
+    let evaluating = "properties patternProperties prefixItems items contains allOf anyOf oneOf not \
+        if then else dependentSchemas unevaluatedItems unevaluatedProperties";
+    let evaluating: Vec<_> = evaluating.split(' ').collect();
+    let payloads: Vec<_> = (0..60).map(|_| value(&mut random, 2)).collect();
+    let (rounds, mut compatible) = (600, 0);
+    for round in 0..rounds {
+        let keywords = if round % 2 == 0 { &keywords } else { &evaluating };
+        let mut texts = vec![schema(&mut random, keywords, 1 + round / 2 % 3); 2];
+        edit(&mut random, keywords, &mut texts[1]);
+        let [one, other] =
+            [0, 1].map(|it| parse(&json!({"$schema": DRAFT_2020, "if": true, "then": texts[it]})));
+        for (old, new) in
+            [(&one, &other), (&other, &one)].into_iter().filter(|it| kinds(it.0, it.1).is_empty())
+        {
+            compatible += 1;
+            let lost =
+                payloads.iter().find(|it| violation(old, it).is_empty() && !violation(new, it).is_empty());
+            assert_eq!(lost, None, "{} to {}", old.canonical_text(), new.canonical_text());
+        }
+    }
+    assert!(compatible > rounds / 2, "{compatible}");
+}
+
 #[test]
 fn a_mutated_schema_is_refused_or_equals_its_printed_text() {
     let samples: Vec<Value> = SAMPLES.lines().map(|line| serde_json::from_str(line).unwrap()).collect();

@@ -1,5 +1,7 @@
 //! Whether a reader's schema accepts what a writer's schema does, by the rules of Confluent's registry:
-//! keyword by keyword, the reader may only be looser.
+//! keyword by keyword, the reader may only be looser. Some of these rules are lax. The keywords that
+//! Confluent does not analyze, and everything below them, are compared *exactly*: a change that is not sure
+//! to be safe is incompatible.
 //!
 //! Schemas may be recursive, so the verdict is a greatest fixed point. Every pair of subschemas counts as
 //! compatible until a comparison refutes it, and then the pairs that relied on it are compared again.
@@ -9,6 +11,8 @@ mod keywords;
 mod matching;
 mod shapes;
 mod term;
+mod unanalyzed;
+mod unevaluated;
 mod verdicts;
 
 use std::collections::{HashSet, VecDeque};
@@ -29,7 +33,8 @@ pub(super) fn check(
     policy: Policy,
     cancellation: &Cancellation<'_>,
 ) -> Vec<Incompatibility> {
-    let root = Pair { reader: Term::whole(reader.root), writer: Term::whole(writer.root), is_negated: false };
+    let [read, written] = [reader.root, writer.root].map(Term::whole);
+    let root = Pair { reader: read, writer: written, is_negated: false, is_exact: false };
     let budget = Budget { steps_left: STEPS_MAX, cancellation };
     let mut checker = Checker { reader, writer, policy, verdicts: Verdicts::new(root), budget };
     checker.solve().and_then(|()| checker.report(root, direction)).unwrap_or_else(|Abort(reason)| {
@@ -82,7 +87,8 @@ impl Checker<'_> {
     fn compare(&mut self, pair: Pair) -> Result<Vec<(String, Problem)>, Abort> {
         let (reader, writer) =
             if pair.is_negated { (self.writer, self.reader) } else { (self.reader, self.writer) };
-        let (verdicts, budget, policy) = (&mut self.verdicts, &mut self.budget, self.policy);
+        let policy = if pair.is_exact { Policy::Strict } else { self.policy };
+        let (verdicts, budget) = (&mut self.verdicts, &mut self.budget);
         let mut comparison =
             Comparison { pair, reader, writer, policy, verdicts, budget, problems: Vec::new() };
         shapes::compare(&mut comparison)?;

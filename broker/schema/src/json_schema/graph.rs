@@ -1,12 +1,18 @@
 //! A schema as a graph of subschemas, with references resolved and the drafts' differences removed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::ops::Index;
 
 use super::assertions::Assertions;
 use super::patterns::{PatternId, Patterns};
 use super::type_names::JsonTypeSet;
 use super::values;
+use crate::limits::REFERENCE_DEPTH_MAX;
+
+/// What a string holds. Validation ignores these, as the drafts allow, but some consumers do not.
+pub(super) const CONTENT_KEYWORDS: [&str; 4] =
+    ["format", "contentEncoding", "contentMediaType", "contentSchema"];
 
 #[derive(Debug, Default)]
 pub(super) struct Graph {
@@ -39,7 +45,11 @@ pub(super) struct Node {
     pub has_default: bool,
     pub types: Option<JsonTypeSet>,
     /// The types that the other keywords apply to.
+    pub constrained_types: JsonTypeSet,
+    /// Those of them that Confluent's registry takes for the `type` if there is none.
     pub implied_types: JsonTypeSet,
+    /// A hash of the value of each of the [`CONTENT_KEYWORDS`].
+    pub content: [Option<NonZeroU64>; CONTENT_KEYWORDS.len()],
     pub assertions: Assertions,
     pub pattern: Option<PatternId>,
     pub references: Vec<Reference>,
@@ -95,6 +105,21 @@ pub(super) struct Contains {
     pub count_max: u64,
     /// Whether `unevaluatedItems` skips the matching items, as it does from 2020-12 on.
     pub evaluates_items: bool,
+}
+
+impl Graph {
+    /// A subschema, the target of its first reference unless that is dynamic, and so on.
+    pub(super) fn reference_chain(&self, id: NodeId) -> impl Iterator<Item = &Node> {
+        let target = |node: &&Node| {
+            node.references.first().filter(|it| it.dynamic_anchor.is_none()).map(|it| &self[it.target])
+        };
+        std::iter::successors(Some(&self[id]), target).take(REFERENCE_DEPTH_MAX)
+    }
+
+    /// The subschemas that a dynamic reference to an anchor may lead to.
+    pub(super) fn anchored(&self, name: &str) -> impl Iterator<Item = NodeId> {
+        self.dynamic_anchors.iter().filter_map(move |anchors| anchors.get(name).copied())
+    }
 }
 
 impl Node {

@@ -5,13 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::num::NonZeroU64;
 
 use referencing::Draft;
 use serde_json::Value;
 
 use super::assertions::{Assertions, parse_count};
 use super::budget::BYTES_PER_STEP;
-use super::graph::{ArrayKeywords, Branch, Contains, Graph, Node, NodeId, ObjectKeywords, Reference};
+use super::graph::{
+    ArrayKeywords, Branch, CONTENT_KEYWORDS, Contains, Graph, Node, NodeId, ObjectKeywords, Reference,
+};
 use super::nesting;
 use super::patterns::Patterns;
 use super::resources::{Resources, Subschema};
@@ -93,9 +96,13 @@ impl<'a> Parser<'a> {
         }
         let types = self.get("type").map(parse_types).transpose()?;
         let implied_types = schema.keys().filter_map(|keyword| implied_type(keyword));
+        let implied_types = implied_types.fold(JsonTypeSet::default(), JsonTypeSet::insert);
+        let other_types = schema.keys().filter_map(|it| self.get(it).and(constrained_type(it)));
         let node = Node {
             types,
-            implied_types: implied_types.fold(JsonTypeSet::default(), JsonTypeSet::insert),
+            implied_types,
+            constrained_types: other_types.fold(implied_types, JsonTypeSet::insert),
+            content: CONTENT_KEYWORDS.map(|keyword| NonZeroU64::new(fingerprint(self.get(keyword)?))),
             assertions: Assertions::parse(schema, types, self.draft())?,
             pattern: self
                 .string("pattern")?
@@ -140,9 +147,8 @@ impl<'a> Parser<'a> {
     }
 
     fn branches(&mut self, keyword: &str) -> Result<Option<Vec<Branch>>, String> {
-        let hasher = BuildHasherDefault::<DefaultHasher>::new();
         let branches = self.typed(keyword, Value::as_array, "an array")?;
-        let branch = |value| Branch { node: self.child(value), fingerprint: hasher.hash_one(value) };
+        let branch = |value| Branch { node: self.child(value), fingerprint: fingerprint(value) };
         Ok(branches.map(|branches| branches.iter().map(branch).collect()))
     }
 
@@ -283,6 +289,19 @@ fn implied_type(keyword: &str) -> Option<JsonType> {
         "minProperties" | "maxProperties" => JsonType::Object,
         _ => return None,
     })
+}
+
+/// For the keywords that imply no type.
+fn constrained_type(keyword: &str) -> Option<JsonType> {
+    match keyword {
+        "contains" | "unevaluatedItems" => Some(JsonType::Array),
+        "propertyNames" | "unevaluatedProperties" => Some(JsonType::Object),
+        _ => CONTENT_KEYWORDS.contains(&keyword).then_some(JsonType::String),
+    }
+}
+
+fn fingerprint(value: &Value) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
 fn parse_types(value: &Value) -> Result<JsonTypeSet, String> {

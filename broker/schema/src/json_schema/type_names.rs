@@ -22,6 +22,10 @@ impl JsonType {
         Self::ALL.into_iter().find(|it| it.name() == name)
     }
 
+    pub(super) fn overlaps(self, other: Self) -> bool {
+        self == other || [self, other].iter().all(|it| matches!(it, Self::Integer | Self::Number))
+    }
+
     pub(super) fn name(self) -> &'static str {
         ["null", "boolean", "integer", "number", "string", "array", "object"][self as usize]
     }

@@ -21,14 +21,17 @@ pub(crate) fn parse(format: Format, text: &str, references: &[(&str, &str)]) -> 
     Schema::parse(&Source { format, text, dependencies: &dependencies, origin: Origin::New })
 }
 
-pub(crate) fn check_compatibility(format: Format, cases: &[Value]) {
+/// `unanalyzed` has the names and directions of the cases that Confluent accepts only because it ignores the
+/// change, and that are incompatible here.
+pub(crate) fn check_compatibility(format: Format, cases: &[Value], unanalyzed: &[&str]) {
     let mut wrong = Vec::new();
     for case in cases {
         let [old, new] = ["old", "new"].map(|key| schema_of(format, case, key, &format!("{key}_references")));
         for (key, direction) in [("backward", Direction::Backward), ("forward", Direction::Forward)] {
             let found = new.incompatibilities(&old, direction, Policy::Strict);
-            if case[key].as_bool().is_some_and(|is_compatible| is_compatible != found.is_empty()) {
-                wrong.push(format!("{} {key}: {found:?}", case["name"]));
+            let name = format!("{}, {key}", case["name"].as_str().unwrap());
+            if case[key].as_bool().is_some_and(|it| it != found.is_empty()) != unanalyzed.contains(&&*name) {
+                wrong.push(format!("{name}: {found:?}"));
             }
         }
     }

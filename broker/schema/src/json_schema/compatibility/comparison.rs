@@ -39,6 +39,38 @@ impl<'a> Comparison<'a, '_> {
         Ok(reader == NodeId::TRUE || self.reads(Term::whole(reader), Term::whole(writer))?)
     }
 
+    /// Whether the reader's term accepts all that the writer's does, without the lax rules.
+    pub(super) fn surely_reads(&mut self, reader: Term, writer: Term) -> Result<bool, Abort> {
+        self.verdicts.holds(Pair { reader, writer, is_exact: true, ..self.pair }, self.budget)
+    }
+
+    /// Whether a subschema of the reader is sure to accept all that one of the writer does.
+    pub(super) fn includes(&mut self, reader: NodeId, writer: NodeId) -> Result<bool, Abort> {
+        Ok(reader == NodeId::TRUE || self.surely_reads(Term::whole(reader), Term::whole(writer))?)
+    }
+
+    /// Whether a subschema of the reader is sure to accept only what one of the writer does.
+    pub(super) fn is_within(&mut self, reader: NodeId, writer: NodeId) -> Result<bool, Abort> {
+        let [reader, writer] = [writer, reader].map(Term::whole);
+        let swapped = Pair { reader, writer, is_negated: !self.pair.is_negated, is_exact: true };
+        self.verdicts.holds(swapped, self.budget)
+    }
+
+    /// Like [`Self::require_node`], without the lax rules.
+    pub(super) fn require_inclusion(
+        &mut self,
+        path: impl Display,
+        reader: NodeId,
+        writer: NodeId,
+    ) -> Result<(), Abort> {
+        if !self.includes(reader, writer)? {
+            let [reader, writer] = [reader, writer].map(Term::whole);
+            let pair = Pair { reader, writer, is_exact: true, ..self.pair };
+            self.problems.push((path.to_string(), Problem::Nested(pair)));
+        }
+        Ok(())
+    }
+
     /// Makes the problems of another pair problems of this one.
     pub(super) fn require(&mut self, path: impl Display, reader: Term, writer: Term) -> Result<(), Abort> {
         if !self.reads(reader, writer)? {

@@ -5,17 +5,18 @@ use std::cmp::Ordering::{self, Greater, Less};
 use serde_json::Number;
 
 use super::comparison::Comparison;
+use super::{unanalyzed, unevaluated};
 use crate::compatibility::Policy;
 use crate::json_schema::budget::{Abort, BYTES_PER_STEP, Budget};
 use crate::json_schema::graph::{Graph, Node, NodeId};
 use crate::json_schema::type_names::JsonType;
-use crate::limits::REFERENCE_DEPTH_MAX;
 
 pub(super) fn compare(it: &mut Comparison<'_, '_>, kind: JsonType) -> Result<(), Abort> {
     match kind {
         JsonType::String => {
             compare_bounds(it, STRING_BOUNDS);
             compare_patterns(it)?;
+            unanalyzed::compare_content(it);
         }
         JsonType::Integer | JsonType::Number => {
             compare_bounds(it, NUMBER_BOUNDS);
@@ -24,11 +25,16 @@ pub(super) fn compare(it: &mut Comparison<'_, '_>, kind: JsonType) -> Result<(),
         JsonType::Array => {
             compare_bounds(it, ARRAY_BOUNDS);
             compare_items(it)?;
+            unanalyzed::compare_contains(it)?;
+            unevaluated::compare(it, kind)?;
         }
         JsonType::Object => {
             compare_bounds(it, OBJECT_BOUNDS);
             compare_properties(it)?;
             compare_dependencies(it)?;
+            unanalyzed::compare_names(it)?;
+            unanalyzed::compare_pattern_properties(it)?;
+            unevaluated::compare(it, kind)?;
         }
         JsonType::Boolean | JsonType::Null => {}
     }
@@ -75,11 +81,13 @@ fn compare_items(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
     {
         it.reject("uniqueItems", "UNIQUE_ITEMS_ADDED", ADDED);
     }
+    let written_rest = unevaluated::rest(writer, JsonType::Array);
     let (reader, writer) = (&reader.array, &writer.array);
     let length = reader.prefix.len().max(writer.prefix.len());
     for index in 0..length {
         let path = format!("items/{index}");
-        let [read, written] = [reader, writer].map(|array| array.item(index).unwrap_or(NodeId::TRUE));
+        let read = reader.item(index).unwrap_or(NodeId::TRUE);
+        let written = writer.item(index).unwrap_or(written_rest);
         if index >= writer.prefix.len() && written == NodeId::TRUE && !it.reads_node(read, written)? {
             it.reject(path, "ITEM_ADDED_TO_OPEN_CONTENT_MODEL", "constrains an item that may be anything in");
         } else if index >= reader.prefix.len() && read == NodeId::FALSE && !it.reads_node(read, written)? {
@@ -89,7 +97,7 @@ fn compare_items(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
         }
     }
     let keyword = if length == 0 { "items" } else { "additionalItems" };
-    compare_rest(it, keyword, "ADDITIONAL_ITEMS_REMOVED", [reader.rest, writer.rest])
+    compare_rest(it, keyword, "ADDITIONAL_ITEMS_REMOVED", reader.rest, written_rest)
 }
 
 /// Compares the reader's and the writer's subschema for the remaining items or properties.
@@ -97,9 +105,10 @@ fn compare_rest(
     it: &mut Comparison<'_, '_>,
     keyword: &str,
     closed: &'static str,
-    rest: [Option<NodeId>; 2],
+    reader: Option<NodeId>,
+    writer: NodeId,
 ) -> Result<(), Abort> {
-    match rest.map(|id| id.unwrap_or(NodeId::TRUE)) {
+    match [reader.unwrap_or(NodeId::TRUE), writer] {
         [reader, writer] if it.reads_node(reader, writer)? => {}
         [NodeId::FALSE, _] => it.reject(keyword, closed, "forbids what is allowed by"),
         [reader, writer] => it.require_node(keyword, reader, writer)?,
@@ -111,53 +120,58 @@ fn compare_properties(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
     let (reader, writer) = (&it.nodes().0.object, &it.nodes().1.object);
     let names = reader.properties.keys().chain(writer.properties.keys());
     it.budget.spend(names.map(|name| 1 + name.len() / BYTES_PER_STEP).sum())?;
-    let is_strict = it.policy == Policy::Strict;
+    let (is_strict, is_exact) = (it.policy == Policy::Strict, it.pair.is_exact);
+    let written_rest = unevaluated::rest(it.nodes().1, JsonType::Object);
     for (name, &read) in &reader.properties {
         let (written, is_required) = (writer.properties.get(name), reader.required.contains(name));
         match written {
             Some(&written) => it.require_node(format_args!("properties/{name}"), read, written)?,
-            None if is_strict || is_required => compare_added_property(it, name, read)?,
+            None if is_strict || is_required => compare_added_property(it, name, read, written_rest)?,
             None => {}
         }
-        if is_required && !writer.required.contains(name) && !has_default(it.reader, read) {
-            let kind = match (written, writer.additional) {
-                (Some(_), _) | (_, None | Some(NodeId::TRUE)) => "REQUIRED_ATTRIBUTE_ADDED",
-                _ => "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL",
-            };
-            it.reject(
-                format_args!("required/{name}"),
-                kind,
-                "requires a property that has no default, unlike",
-            );
-        }
+    }
+    for name in reader.required.difference(&writer.required) {
+        let has_default = |id: &NodeId| it.reader.reference_chain(*id).any(|node| node.has_default);
+        let what = match reader.properties.get(name) {
+            _ if is_exact => "requires a property, unlike",
+            Some(read) if !has_default(read) => "requires a property that has no default, unlike",
+            _ => continue,
+        };
+        let kind = match written_rest == NodeId::TRUE || writer.properties.contains_key(name) {
+            true => "REQUIRED_ATTRIBUTE_ADDED",
+            false => "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL",
+        };
+        it.reject(format_args!("required/{name}"), kind, what);
     }
     for (name, &written) in &writer.properties {
         if !reader.properties.contains_key(name) && (is_strict || writer.required.contains(name)) {
             compare_removed_property(it, name, written)?;
         }
     }
-    compare_rest(
-        it,
-        "additionalProperties",
-        "ADDITIONAL_PROPERTIES_REMOVED",
-        [reader.additional, writer.additional],
-    )
+    compare_rest(it, "additionalProperties", "ADDITIONAL_PROPERTIES_REMOVED", reader.additional, written_rest)
 }
 
-fn compare_added_property(it: &mut Comparison<'_, '_>, name: &str, read: NodeId) -> Result<(), Abort> {
-    let (kind, what) = match undeclared_property(it.writer, it.nodes().1, name, it.budget)? {
-        written if it.reads_node(read, written)? => return Ok(()),
-        NodeId::TRUE => {
-            ("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", "constrains a property that may be anything in")
-        }
-        _ => ("PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", STRICTER),
-    };
+fn compare_added_property(
+    it: &mut Comparison<'_, '_>,
+    name: &str,
+    read: NodeId,
+    written_rest: NodeId,
+) -> Result<(), Abort> {
+    let (kind, what) =
+        match pattern_property(it.writer, it.nodes().1, name, it.budget)?.unwrap_or(written_rest) {
+            written if it.reads_node(read, written)? => return Ok(()),
+            NodeId::TRUE => {
+                ("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", "constrains a property that may be anything in")
+            }
+            _ => ("PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", STRICTER),
+        };
     it.reject(format_args!("properties/{name}"), kind, what);
     Ok(())
 }
 
 fn compare_removed_property(it: &mut Comparison<'_, '_>, name: &str, written: NodeId) -> Result<(), Abort> {
-    let (kind, what) = match undeclared_property(it.reader, it.nodes().0, name, it.budget)? {
+    let read = pattern_property(it.reader, it.nodes().0, name, it.budget)?.or(it.nodes().0.object.additional);
+    let (kind, what) = match read.unwrap_or(NodeId::TRUE) {
         read if it.reads_node(read, written)? => return Ok(()),
         NodeId::FALSE => ("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", "forbids a property of"),
         _ => ("PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", STRICTER),
@@ -166,24 +180,19 @@ fn compare_removed_property(it: &mut Comparison<'_, '_>, name: &str, written: No
     Ok(())
 }
 
-/// The subschema for a name that is not in `properties`.
-fn undeclared_property(
+/// The first subschema of `patternProperties` that applies to a name.
+pub(super) fn pattern_property(
     graph: &Graph,
     node: &Node,
     name: &str,
     budget: &mut Budget<'_>,
-) -> Result<NodeId, Abort> {
+) -> Result<Option<NodeId>, Abort> {
     for &(pattern, id) in &node.object.patterns {
         if graph.patterns.is_match(pattern, name, budget.cancellation)? {
-            return Ok(id);
+            return Ok(Some(id));
         }
     }
-    Ok(node.object.additional.unwrap_or(NodeId::TRUE))
-}
-
-fn has_default(graph: &Graph, id: NodeId) -> bool {
-    let chain = std::iter::successors(Some(&graph[id]), |node| Some(&graph[node.references.first()?.target]));
-    chain.take(REFERENCE_DEPTH_MAX).any(|node| node.has_default)
+    Ok(None)
 }
 
 fn compare_dependencies(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
@@ -230,7 +239,7 @@ fn is_multiple(number: &Number, divisor: &Number) -> bool {
 }
 
 pub(super) const ADDED: &str = "has a constraint that is not in";
-const STRICTER: &str = "is stricter than";
+pub(super) const STRICTER: &str = "is stricter than";
 
 /// A keyword, the direction that tightens it, and the kinds of incompatibility for adding and tightening it.
 type Bound = (&'static str, Ordering, &'static str, &'static str);

@@ -3,17 +3,17 @@
 use std::collections::HashSet;
 
 use super::comparison::Comparison;
-use super::keywords;
 use super::matching::find_unmatched;
 use super::term::{Facet, Operand, Pair, Term};
+use super::{keywords, unanalyzed, unevaluated};
 use crate::json_schema::budget::Abort;
 use crate::json_schema::graph::{Node, NodeId};
-use crate::json_schema::type_names::JsonType;
+use crate::json_schema::type_names::{JsonType, JsonTypeSet};
 use crate::json_schema::values;
 
 pub(super) fn compare(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
-    let Pair { reader, writer, .. } = it.pair;
-    let (readers, writers) = (reader.operands(it.reader), writer.operands(it.writer));
+    let Pair { reader, writer, is_exact, .. } = it.pair;
+    let (readers, writers) = (reader.operands(it.reader, is_exact), writer.operands(it.writer, is_exact));
     it.budget.spend(1 + readers.len() + writers.len())?;
     match (&readers[..], &writers[..]) {
         _ if writer.facet == Facet::False => Ok(()),
@@ -61,9 +61,45 @@ fn compare_unions(
         it.reject(keyword, "COMBINED_TYPE_CHANGED", "has oneOf instead of the anyOf of");
     } else if readers.len() < writers.len() {
         it.reject(keyword, "SUM_TYPE_NARROWED", "has fewer alternatives than");
+    } else if may_overlap(it) {
+        compare_overlapping(it, readers, writers)?;
     } else if let Some(index) = find_unmatched(writers, readers, |writer, reader| it.reads(reader, writer))? {
         it.reject(keyword, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", "does not accept every alternative of");
         it.require(format_args!("{keyword}/{index}"), readers[index].0, writers[index].0)?;
+    }
+    Ok(())
+}
+
+/// Whether a value may fail the reader's `oneOf` by matching several branches, which the lax rules disregard.
+fn may_overlap(it: &Comparison<'_, '_>) -> bool {
+    let mut branches = it.nodes().0.one_of.iter().flatten();
+    let add = |taken: JsonTypeSet, types: JsonTypeSet| {
+        let is_taken = types.iter().any(|kind| taken.iter().any(|other| kind.overlaps(other)));
+        (!is_taken).then(|| types.iter().fold(taken, JsonTypeSet::insert))
+    };
+    let types = |id| it.reader.reference_chain(id).find_map(|node| node.types);
+    it.pair.is_exact
+        && it.pair.reader.facet == Facet::OneOf
+        && branches
+            .try_fold(JsonTypeSet::default(), |taken, branch| add(taken, types(branch.node)?))
+            .is_none()
+}
+
+fn compare_overlapping(
+    it: &mut Comparison<'_, '_>,
+    readers: &[Operand],
+    writers: &[Operand],
+) -> Result<(), Abort> {
+    let is_similar = it.pair.writer.facet == Facet::OneOf && readers.len() == writers.len();
+    let is_equal = |writer: Term, reader: Term| {
+        Ok(it.includes(reader.node, writer.node)? && it.is_within(reader.node, writer.node)?)
+    };
+    if !is_similar || find_unmatched(writers, readers, is_equal)?.is_some() {
+        it.reject(
+            "oneOf",
+            "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
+            "has alternatives that may overlap, and differ from",
+        );
     }
     Ok(())
 }
@@ -82,7 +118,8 @@ fn compare_any_operand(
         return Ok(());
     }
     let mut is_readable = false;
-    let branches = readers.iter().map(|(branch, _)| (*branch, writer));
+    let branches = if may_overlap(it) { &[] } else { readers };
+    let branches = branches.iter().map(|(branch, _)| (*branch, writer));
     for (reader, writer) in branches.chain(writers.iter().map(|(part, _)| (reader, *part))) {
         is_readable |= it.reads(reader, writer)?;
     }
@@ -103,14 +140,22 @@ fn compare_simple(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
         (Facet::Type(JsonType::Number), Facet::Type(JsonType::Integer)) => {
             keywords::compare(it, JsonType::Number)?
         }
+        (Facet::Keywords(kind), Facet::Type(written))
+            if !kind.overlaps(written) && (it.pair.is_exact || writer.types.is_some()) => {}
+        (Facet::Keywords(kind), _) => keywords::compare(it, kind)?,
+        (Facet::Dynamic(read), Facet::Dynamic(written)) => {
+            let (read, written) = (usize::from(read), usize::from(written));
+            unanalyzed::compare_dynamic(it, &reader.references[read], &writer.references[written])?;
+        }
         (reader, writer) if reader != writer => reject_type(it),
         (Facet::Type(kind), _) => keywords::compare(it, kind)?,
+        (Facet::Evaluated(kind), _) => unevaluated::compare(it, kind)?,
+        (Facet::Conditional, _) => unanalyzed::compare_conditionals(it)?,
         (Facet::Enum | Facet::Const, _) => compare_values(it)?,
         (Facet::Not, _) => {
             let negated = |node: &Node| Term::whole(node.not.unwrap_or(NodeId::FALSE));
-            let swapped =
-                Pair { reader: negated(writer), writer: negated(reader), is_negated: !it.pair.is_negated };
-            if !it.verdicts.holds(swapped, it.budget)? {
+            let (reader, writer, is_negated) = (negated(writer), negated(reader), !it.pair.is_negated);
+            if !it.verdicts.holds(Pair { reader, writer, is_negated, ..it.pair }, it.budget)? {
                 it.reject("not", "NOT_TYPE_EXTENDED", "excludes more than");
             }
         }
@@ -142,6 +187,7 @@ fn reject_type(it: &mut Comparison<'_, '_>) {
         Facet::Const => ("const", keywords::ADDED),
         Facet::Not => ("not", keywords::ADDED),
         Facet::Conditional => ("if", keywords::ADDED),
+        Facet::Keywords(_) | Facet::Dynamic(_) => ("", keywords::ADDED),
         _ => ("", "does not accept the type of"),
     };
     it.reject(keyword, "TYPE_CHANGED", what);

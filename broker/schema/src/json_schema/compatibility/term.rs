@@ -10,6 +10,8 @@ pub(super) struct Pair {
     pub writer: Term,
     /// Under `not`, the two schemas swap roles.
     pub is_negated: bool,
+    /// Whether Confluent's lax rules are off, so that a compatible verdict is a guarantee.
+    pub is_exact: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -26,6 +28,12 @@ pub(super) enum Facet {
     OneOf,
     TypeList,
     Type(JsonType),
+    /// The keywords for one type, in a subschema that also accepts the other types.
+    Keywords(JsonType),
+    /// The properties or items that the subschema evaluates. Only such terms are paired with it.
+    Evaluated(JsonType),
+    /// The dynamic reference at this position among the references.
+    Dynamic(u8),
     Enum,
     Const,
     Not,
@@ -51,14 +59,17 @@ impl Term {
     }
 
     /// What an intersection or a union combines.
-    pub(super) fn operands(self, graph: &Graph) -> Vec<Operand> {
+    pub(super) fn operands(self, graph: &Graph, is_exact: bool) -> Vec<Operand> {
         let node = &graph[self.node];
         let own = |facet| (Self { facet, ..self }, None);
         let branch = |it: &Branch| (Self::whole(it.node), Some(it.fingerprint));
         match self.facet {
             Facet::Whole => {
-                let targets = node.references.iter().map(|it| (Self::whole(it.target), None));
-                facets(node).map(own).chain(targets).collect()
+                let targets = node.references.iter().zip(0..).map(|(it, position)| match it.dynamic_anchor {
+                    Some(_) => own(Facet::Dynamic(position)),
+                    None => (Self::whole(it.target), None),
+                });
+                facets(node, is_exact).map(own).chain(targets).collect()
             }
             Facet::AllOf => node.all_of.iter().map(branch).collect(),
             Facet::AnyOf => node.any_of.iter().flatten().map(branch).collect(),
@@ -71,9 +82,15 @@ impl Term {
     }
 }
 
-fn facets(node: &Node) -> impl Iterator<Item = Facet> {
+fn facets(node: &Node, is_exact: bool) -> impl Iterator<Item = Facet> {
     let is_list = node.types.is_some_and(|types| types.len() > 1);
-    let types = node.types.unwrap_or(node.implied_types).iter().filter(move |_| !is_list);
+    let types = node.types.unwrap_or(node.constrained_types).iter().filter(move |_| !is_list);
+    // Without `type`, Confluent infers one from the keywords that it analyzes.
+    let types =
+        types.map(move |it| match node.types.is_some() || !is_exact && node.implied_types.contains(it) {
+            true => Facet::Type(it),
+            false => Facet::Keywords(it),
+        });
     let others = [
         (Facet::TypeList, is_list),
         (Facet::Enum, node.assertions.keywords.get("enum").is_some()),
@@ -85,7 +102,5 @@ fn facets(node: &Node) -> impl Iterator<Item = Facet> {
         (Facet::Conditional, node.conditional.is_some()),
         (Facet::Defect, node.defect.is_some()),
     ];
-    types
-        .map(Facet::Type)
-        .chain(others.into_iter().filter_map(|(facet, is_present)| is_present.then_some(facet)))
+    types.chain(others.into_iter().filter_map(|(facet, is_present)| is_present.then_some(facet)))
 }
