@@ -110,6 +110,8 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
     if is_csv {
         check_complete(&messages, limits.messages, cursor.direction)?;
         messages.rows = Some(messages.items.drain(..).map(MessageRow::of).collect());
+    } else if !params.partial {
+        check_nothing_is_missed(&messages)?;
     }
     Ok(messages)
 }
@@ -228,6 +230,24 @@ fn first_cursor(topic: &Topic, params: &Browse) -> Result<Cursor, ApiError> {
     let mut cursor = Cursor::new(topic, direction, Default::default());
     cursor.origin = origin;
     Ok(cursor)
+}
+
+/// A script that follows the cursor would not notice. What a quota or a transaction holds back is not lost.
+fn check_nothing_is_missed(messages: &Messages) -> Result<(), ApiError> {
+    let Some(worst) = messages
+        .completeness
+        .omissions
+        .iter()
+        .find(|it| !matches!(it.reason, OmissionReason::OpenTransaction | OmissionReason::Quota))
+    else {
+        return Ok(());
+    };
+    let why =
+        format!("the result would be incomplete: {}; pass `partial=true` to accept that", worst.message);
+    Err(match worst.reason {
+        OmissionReason::Unavailable => ApiError::unavailable(why),
+        _ => ApiError::conflict(why),
+    })
 }
 
 /// A file cannot show that something is missing from it.

@@ -205,7 +205,9 @@ fn compacted_and_deleted_offsets_are_skipped() {
     broker.stdout_of(&["produce", "retained"], "a\nb\nc\nd\n");
     let cursor = api.json("/v1/topics/retained/messages?from=oldest&limit=1")["cursor"].clone();
     broker.client().delete_records(1, "retained", &[(0, 3)]).unwrap();
-    let rest = api.json(&format!("/v1/topics/retained/messages?cursor={}", cursor.as_str().unwrap()));
+    let path = format!("/v1/topics/retained/messages?cursor={}", cursor.as_str().unwrap());
+    api.fails("GET", &path, &Value::Null, 409, "were deleted before the scan reached them");
+    let rest = api.json(&format!("{path}&partial=true"));
     assert_eq!((items(&rest, "offset"), &rest["cursor"]), (json!([3]), &Value::Null));
     assert_eq!(rest["omissions"][0]["reason"], "deleted");
 }
@@ -232,7 +234,8 @@ fn large_values_are_truncated_and_downloaded_whole_and_a_compression_bomb_is_ski
     for value in [vec![0; 40 << 20], b"no timestamp".to_vec()] {
         assert_eq!(wire.produce("t", 0, &batch_of(Codec::Zstd, &value)).error_code, 0);
     }
-    let page = api.json("/v1/topics/t/messages?from=offset&offset=31");
+    api.fails("GET", "/v1/topics/t/messages?from=offset&offset=31", &Value::Null, 409, "partial=true");
+    let page = api.json("/v1/topics/t/messages?from=offset&offset=31&partial=true");
     assert_eq!((items(&page, "offset"), items(&page, "timestamp_ms")), (json!([32]), json!([null])));
     assert!(page["warnings"][0].as_str().unwrap().starts_with("skipped offsets 31 to 31"), "{page}");
     api.fails(
@@ -293,14 +296,15 @@ fn a_topic_with_very_many_partitions_is_read_in_parts() {
     api.ok("POST", "/v1/topics", &json!({"name": "t", "partitions": 1_030}));
     let mut first = Value::Null;
     wait_until(TIMEOUT, "the logs are open", || {
-        first = api.get("/v1/topics/t/messages?from=end").text().parse().unwrap();
+        first = api.get("/v1/topics/t/messages?from=end&partial=true").text().parse().unwrap();
         first["cursor"].is_string()
     });
     assert!(first["warnings"][0].as_str().unwrap().starts_with("only the first 1024 partitions"), "{first}");
     for partition in [1_023, 1_029] {
         api.ok("POST", "/v1/topics/t/messages", &json!({"partition": partition, "value": "v"}));
     }
-    let tail = api.json(&format!("/v1/topics/t/messages?cursor={}", first["cursor"].as_str().unwrap()));
+    let tail =
+        api.json(&format!("/v1/topics/t/messages?partial=true&cursor={}", first["cursor"].as_str().unwrap()));
     assert_eq!(items(&tail, "partition"), json!([1_023]));
     assert_eq!(places(&scan(&api, "t", "partitions=1000-1029&from=oldest")), [(1_023, 0), (1_029, 0)]);
     for query in ["q=v", "from=oldest&limit=1", "from=time&time_ms=0&partitions=1-1029"] {

@@ -51,7 +51,8 @@ fn a_broker_that_is_down_is_named_and_the_rest_is_shown() {
     let spread = api.json("/v1/topics/spread");
     assert_eq!((&spread["size_bytes"], &spread["records"]), (&json!(size_of(2)), &Value::Null));
 
-    let messages = api.json("/v1/topics/spread/messages");
+    api.fails("GET", "/v1/topics/spread/messages", &Value::Null, 503, "partial=true");
+    let messages = api.json("/v1/topics/spread/messages?partial=true");
     assert_eq!(messages["items"].as_array().unwrap().len(), 8);
     assert!(messages["warnings"][0].as_str().unwrap().contains("spread [2]"), "{messages}");
     api.fails("GET", "/v1/topics/spread/messages?partitions=2", &Value::Null, 503, "spread [2]");

@@ -132,7 +132,8 @@ fn logical_types_are_values_on_request(broker: &Server, api: &Http) {
 fn what_a_filter_cannot_test_is_an_omission(broker: &Server, api: &Http) {
     broker.stdout_of(&["produce", "orders"], "{\"n\":1}\n{\"n\":5}\n{\"n\":6}\nplain\n{\"n\":2}\n");
     let path = |more| format!("/v1/topics/orders/messages?from=oldest&filter=value.n%3E4{more}");
-    let page = api.json(&path(""));
+    api.fails("GET", &path(""), &Value::Null, 409, "cannot test offset 3 of partition 0");
+    let page = api.json(&path("&partial=true"));
     assert_eq!(
         (items(&page, "offset"), &page["omissions"][0]["reason"]),
         (json!([1, 2]), &json!("unreadable"))

@@ -158,7 +158,8 @@ export class Scan {
 
   async #call(query, signal) {
     if (Date.now() < this.#resumesAt) await sleep(this.#resumesAt - Date.now());
-    const page = await request('GET', this.path, { query: { ...this.query, ...query }, signal });
+    query = { ...this.query, ...query, partial: true };
+    const page = await request('GET', this.path, { query, signal });
     signal.throwIfAborted();
     this.isThrottled = page.retry_after_ms != null;
     this.#resumesAt = Date.now() + page.retry_after_ms;

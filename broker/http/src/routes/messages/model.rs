@@ -39,6 +39,9 @@ pub(super) struct Browse {
     /// Also returns the records of open and aborted transactions.
     #[serde(default)]
     pub(super) uncommitted: bool,
+    /// Returns what it can and names the rest in `omissions`, instead of failing if it misses messages.
+    #[serde(default)]
+    pub(super) partial: bool,
     /// An expression that messages must satisfy, such as `value.total > 100`. It implies `readable`.
     pub(super) filter: Option<String>,
     #[serde(flatten)]
