@@ -56,6 +56,9 @@ pub(super) fn referrers(call: &Call<'_>, version: &Version) -> Result {
 pub(super) fn latest_with_metadata(call: &Call<'_>, subject: &Subject) -> Result {
     call.require_subject(subject, call.flag("deleted"))?;
     let query = &call.request.query;
+    if query.all("key").count() != query.all("value").count() {
+        return Err(Code::BadRequest.with("Each 'key' needs one 'value'"));
+    }
     let found = call.registry.versions.all(subject).rfind(|it| {
         let mut properties = query.all("key").zip(query.all("value"));
         query.selects(it.is_deleted) && properties.all(|(key, value)| it.content.property(key) == Some(value))

@@ -15,6 +15,7 @@ fn metadata_is_inherited_and_merged_with_the_config() {
         GET /subjects/a/metadata?key=a&value=1 => {"version":2}
         GET /subjects/a/metadata?key=a&value=1&key=b&value=own => {"version":1}
         GET /subjects/a/metadata?key=a&value=3 => 40403
+        GET /subjects/a/metadata?key=a&valeu=3 => 400
         "#,
     );
 }
