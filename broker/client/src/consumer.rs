@@ -30,8 +30,6 @@ pub enum Reset {
     Earliest,
     Latest,
     Never,
-    /// At the start of the log, but only if that is ahead.
-    SkipDeleted,
     /// At the start or the end of the log, whichever is nearer.
     Nearest,
 }
@@ -263,7 +261,6 @@ impl Consumer {
         let offset = match reset {
             Reset::Earliest => Some(at(EARLIEST, isolation)?),
             Reset::Latest => Some(at(LATEST, isolation)?),
-            Reset::SkipDeleted => Some(at(EARLIEST, isolation)?).filter(|it| *it >= lost),
             Reset::Nearest => {
                 Some(lost.min(at(LATEST, Isolation::ReadUncommitted)?).max(at(EARLIEST, isolation)?))
             }

@@ -63,14 +63,12 @@ fn every_view_shows_the_same_lag() {
             records_path(&it.server, "t").replace("topics/t/records", &format!("consumer-groups/{group}"));
         let (summary, each) =
             (it.rest.get(&format!("{path}/lag-summary")).json(), it.rest.get(&format!("{path}/lags")).json());
-        assert_eq!(
-            (&summary["total_lag"], summary.get("omissions").is_some()),
-            (&json!(known), exact.is_none())
-        );
+        // The REST proxy has no unknown lag, and counts the whole log instead.
+        let [first, second] = lags.map(|it| it.unwrap_or(10));
+        assert_eq!(column(&each["data"], "lag"), json!([first, second, 0]), "{group}");
+        assert_eq!([&summary["total_lag"], &summary["max_lag"]], [first + second, first.max(second)]);
         let metrics = MetricsPage::parse(&it.server.metrics().1);
         for (partition, lag) in lags.into_iter().enumerate() {
-            let row = &each["data"][partition];
-            assert_eq!(row["lag"].as_i64().filter(|_| row.get("omissions").is_none()), lag, "{row}");
             let series = format!("group_lag group={group} partition={partition}");
             assert_eq!(metrics.find(&series), lag.map(|it| it as f64), "{series}");
         }

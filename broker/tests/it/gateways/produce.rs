@@ -14,6 +14,7 @@ fn v2_writes_each_format_and_places_keys_like_other_clients() {
         ("json", "t", json!({"records": [{"value": 1}, {"partition": 1}]}), 40402),
         ("json", "t", json!({"records": [{"valeu": 1}]}), 422),
         ("json", "t", json!({"records": []}), 422),
+        ("json", "t", json!({"value_schema_id": 1, "records": [{"value": 1}]}), 422),
         ("avro", "t", json!({"records": [{"key": 1}]}), 42201),
         ("xml", "t", json!({"records": [{}]}), 415),
         ("json", "a%20b", json!({"records": [{}]}), 40002),

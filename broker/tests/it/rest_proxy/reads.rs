@@ -66,12 +66,27 @@ fn pages_start_anywhere_and_name_the_next_offset() {
     let mut client = server.client();
     let leader = client.topics().unwrap()[0].leader(0).unwrap();
     client.delete_records(leader, "t", &[(0, 3)]).unwrap();
-    assert_eq!(page(&http, "offset=1"), json!([[3, 4], 5]));
+    assert_eq!(code(http.get(&format!("{RECORDS}&offset=1"))), 40002);
+    assert_eq!(page(&http, "offset=earliest"), json!([[3, 4], 5]));
 
     let large = json!("x".repeat(5 << 20));
     server.stdout_of(&["produce", "t", "-p", "0", "-z", "zstd"], &format!("{large}\n6\n"));
     assert_eq!(page(&http, "offset=4"), json!([[4], 5]));
     assert!(page(&http, "offset=5") == json!([[large], 6]));
+}
+
+#[test]
+fn a_read_fails_rather_than_skip_or_alter_a_record() {
+    let (server, http) = start("rest-faithful", &[]);
+    assert_eq!(server.run(&["produce", "t", "-p", "0"], b"caf\xe9\n").code, 0);
+    let text = |query| http.get(&format!("/topics/t/partitions/0/records?format=string&{query}"));
+    assert_eq!(column(&text("offset=4").json()["records"], "value"), json!(["4"]));
+    assert_eq!(code(text("offset=5")), 40801);
+
+    let mut client = server.client();
+    let leader = client.topics().unwrap()[0].leader(0).unwrap();
+    client.delete_records(leader, "t", &[(0, 3)]).unwrap();
+    assert_eq!(code(http.with("Last-Event-ID", "1").get(RECORDS)), 40002);
 }
 
 #[test]

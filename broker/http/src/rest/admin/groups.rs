@@ -1,5 +1,6 @@
 //! Consumer groups, their consumers and assignments, and lag. Lags include the partitions without a consumer,
-//! and their `current_offset` is -1 if none is committed.
+//! and their `current_offset` is -1 if none is committed. Confluent's format has no unknown lag, so without a
+//! committed offset within the log, all of the log counts.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +8,14 @@ use client::Client;
 use client::admin::groups::{Group, GroupListing, Member, SHARE, STREAMS};
 use client::error::ClientError;
 use client::lag::{GroupLag, PartitionLag};
-use client::omissions::Omissions;
 use cluster::groups::consumer_protocol::PROTOCOL_TYPE;
 use protocol::error_code::ErrorCode;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::object::{Location, Object};
 use super::request::Request;
 use crate::brokers::Brokers;
-use crate::rest::error::RestError;
+use crate::rest::error::{RETRIABLE, RestError};
 use crate::routes::groups::lag::{self, Ages};
 
 const GROUPS_PER_REQUEST: usize = 500;
@@ -94,7 +94,7 @@ pub(super) fn assignments(request: &mut Request<'_, '_>) -> Result<Vec<Object>, 
 
 pub(super) fn lags(request: &mut Request<'_, '_>) -> Result<Vec<Object>, RestError> {
     let named = NamedGroup::find(request)?;
-    let describe = |it: &PartitionLag| {
+    let describe = |(it, lag): &(PartitionLag, i64)| {
         let consumer = named.member(it);
         let fields = json!({
             "consumer_group_id": named.name,
@@ -102,35 +102,35 @@ pub(super) fn lags(request: &mut Request<'_, '_>) -> Result<Vec<Object>, RestErr
             "partition_id": it.partition,
             "current_offset": it.committed_offset.unwrap_or(-1),
             "log_end_offset": it.end_offset,
-            "lag": it.lag.unwrap_or(0),
+            "lag": lag,
             "consumer_id": consumer.map_or("", |it| &it.id),
             "instance_id": consumer.map(|it| &it.instance),
             "client_id": consumer.map_or("", |it| &it.client_id),
         });
-        let fields = named.with_omissions(fields, &GroupLag { partitions: vec![it.clone()] });
         named.at.item("lag", &it.topic).item("partition", it.partition).object("KafkaConsumerLag", fields)
     };
-    Ok(named.lag(request)?.partitions.iter().map(describe).collect())
+    Ok(named.lags(request)?.iter().map(describe).collect())
 }
 
 pub(super) fn lag_summary(request: &mut Request<'_, '_>) -> Result<Vec<Object>, RestError> {
     let named = NamedGroup::find(request)?;
-    let lag = named.lag(request)?;
-    let max = lag.partitions.iter().max_by_key(|it| it.lag);
-    let consumer = max.and_then(|it| named.member(it));
+    let lags = named.lags(request)?;
+    let (max, max_lag) = lags.iter().max_by_key(|(_, lag)| lag).ok_or_else(|| {
+        RestError::new(404, format!("group {} has neither offsets nor assigned partitions", named.name))
+    })?;
+    let consumer = named.member(max);
     let fields = json!({
         "consumer_group_id": named.name,
         "max_lag_consumer_id": consumer.map_or("", |it| &it.id),
         "max_lag_instance_id": consumer.map(|it| &it.instance),
         "max_lag_client_id": consumer.map_or("", |it| &it.client_id),
-        "max_lag_topic_name": max.map_or("", |it| &it.topic),
-        "max_lag_partition_id": max.map_or(-1, |it| it.partition),
-        "max_lag": max.and_then(|it| it.lag).unwrap_or(0),
-        "total_lag": lag.records().known.unwrap_or(0),
+        "max_lag_topic_name": max.topic,
+        "max_lag_partition_id": max.partition,
+        "max_lag": max_lag,
+        "total_lag": lags.iter().map(|(_, lag)| *lag).fold(0, i64::saturating_add),
         "max_lag_consumer": consumer.map(|it| named.at.item("consumer", &it.id).link()),
-        "max_lag_partition": max.map(|it| request.cluster.partition(&it.topic, it.partition).link()),
+        "max_lag_partition": request.cluster.partition(&max.topic, max.partition).link(),
     });
-    let fields = named.with_omissions(fields, &lag);
     Ok(vec![named.at.child("lag-summary", "lag-summary").object("KafkaConsumerGroupLagSummary", fields)])
 }
 
@@ -175,31 +175,32 @@ impl NamedGroup {
         self.group.members.get(self.group.members.binary_search_by_key(&id, |it| &it.id).ok()?)
     }
 
-    /// The lag of the selected partitions. Fails if a leader does not respond for one of them.
-    fn lag(&self, request: &mut Request<'_, '_>) -> Result<GroupLag, RestError> {
+    /// The selected partitions, each with its lag. Fails if it cannot be measured for one of them.
+    fn lags(&self, request: &mut Request<'_, '_>) -> Result<Vec<(PartitionLag, i64)>, RestError> {
         let committed = request.caller.client.retry(|it| it.committed(&self.name))?;
         let mut lag = GroupLag::new(Some(&self.group), &committed.into());
-        // Topics that were deleted, or that the caller may not describe, are left out.
-        let topics = request.caller.client.topics_named(lag.topics())?.into_iter().flatten();
-        let topics: BTreeMap<_, _> = topics.map(|(it, _)| (it.name.clone(), it)).collect();
+        lag.partitions.retain(|it| request.path.topic.as_ref().is_none_or(|name| *name == it.topic));
+        let mut topics = BTreeMap::new();
+        for found in request.caller.client.topics_named(lag.topics())? {
+            if !matches!(found, Err(ClientError::NoSuchTopic(_))) {
+                let (topic, _) = found?;
+                topics.insert(topic.name.clone(), topic);
+            }
+        }
         lag.partitions
             .retain(|it| topics.get(&it.topic).is_some_and(|topic| topic.partition(it.partition).is_some()));
         let mut brokers = Brokers::new(request.caller)?;
         lag::measure(&mut brokers, vec![&mut lag], Ages::Skip)?;
         lag.partitions.retain(|it| request.path.has_partition(&it.topic, it.partition));
-        if lag.partitions.iter().any(|it| it.end_offset.is_none()) {
-            brokers.check()?;
-        }
-        Ok(lag)
-    }
-
-    /// Confluent's format has no unknown lag, so it is 0 there, and a further field explains it.
-    fn with_omissions(&self, mut fields: Value, lag: &GroupLag) -> Value {
-        let mut omissions = Omissions::default();
-        lag.add_omissions(&self.name, &mut omissions);
-        if !omissions.is_empty() {
-            fields["omissions"] = json!(omissions);
-        }
-        fields
+        let with_lag = |it: PartitionLag| {
+            let Some((start, end)) = it.start_offset.zip(it.end_offset) else {
+                brokers.check()?;
+                let why = format!("the offsets of {} [{}] are unknown", it.topic, it.partition);
+                return Err(RestError::new(RETRIABLE, why));
+            };
+            let lag = it.lag.unwrap_or(end - start);
+            Ok((it, lag))
+        };
+        lag.partitions.into_iter().map(with_lag).collect()
     }
 }

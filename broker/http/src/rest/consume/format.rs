@@ -94,7 +94,7 @@ impl RecordWriter {
         let Some(bytes) = bytes else { return Ok("null".to_owned()) };
         match format {
             EmbeddedFormat::Binary => Ok(["\"", &STANDARD.encode(bytes), "\""].concat()),
-            EmbeddedFormat::String => Ok(json!(String::from_utf8_lossy(bytes)).to_string()),
+            EmbeddedFormat::String => Ok(json!(str::from_utf8(bytes).map_err(undecodable)?).to_string()),
             EmbeddedFormat::Json => embed_json(bytes),
             EmbeddedFormat::Schema(_) => {
                 let header = record.headers().filter(|it| it.key == part.header_name().as_bytes()).last();

@@ -148,7 +148,7 @@ impl Query {
         let key = parse_format("key.format", self.key_format.as_deref())?.unwrap_or(value);
         let isolation = parse_isolation(self.isolation.as_deref())?.unwrap_or(Isolation::ReadCommitted);
         let format = RecordFormat { key, value, has_headers: true, has_timestamp: true };
-        Ok((Consumer::new(isolation, Reset::SkipDeleted), Reader::new(call, format)))
+        Ok((Consumer::new(isolation, Reset::Never), Reader::new(call, format)))
     }
 }
 

@@ -173,7 +173,14 @@ fn encoding(
     id: Option<i32>,
     text: Option<String>,
 ) -> Result<Option<Encoding>, RestError> {
-    let EmbeddedFormat::Schema(format) = embedded else { return Ok(Encoding::of(embedded)) };
+    let EmbeddedFormat::Schema(format) = embedded else {
+        // Generated clients send the zero values of the fields that they do not use.
+        if id.is_some_and(|it| it > 0) || text.is_some_and(|it| !it.is_empty()) {
+            let why = format!("the {part}s have a schema, but their format, {}, uses none", embedded.name());
+            return Err(RestError::new(422, why));
+        }
+        return Ok(Encoding::of(embedded));
+    };
     let by_text = text.map(|text| SchemaChoice::Text(SchemaText { format, text, ..SchemaText::default() }));
     let Some(choice) = id.map(SchemaChoice::Id).or(by_text) else { return Ok(None) };
     let (format, strategy) = (Some(embedded), Strategy::Topic);
