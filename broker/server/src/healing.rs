@@ -3,6 +3,7 @@
 //! Readers, recovery and the [`Scrubber`] only report a *suspect* segment. Core 0 keeps a [case](Cases) for each,
 //! and has the segment's core [examine and repair](attempt) it until it is intact or gone.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use protocol::messages::ScrubResponse;
@@ -16,12 +17,14 @@ use crate::coordinator::Coordinators;
 use crate::mailbox;
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
+use crate::promise::spawn_task;
 
 mod attempt;
 mod cases;
 mod findings;
 mod offline;
 mod pace;
+mod pass;
 mod progress_file;
 mod scrub;
 mod scrubber;
@@ -55,15 +58,9 @@ impl Healer {
             coordinators: coordinators.clone(),
         });
         if healer.context.core == 0 {
-            let (context, partitions) = (&healer.context, &healer.partitions);
-            let cases = Rc::new(Cases::new(context.clone()));
-            let pace = Rc::new(Pace::new(partitions.log_dirs.len(), context.config.scrub_byte_rate));
-            mailbox::register(&Rc::new(Scrubber::new(
-                context.clone(),
-                partitions,
-                cases.clone(),
-                pace.clone(),
-            )));
+            let cases = Rc::new(Cases::new(healer.context.clone()));
+            let pace = Rc::new(Pace::new(healer.context.clone(), healer.partitions.log_dirs.len()));
+            mailbox::register(&Rc::new(Scrubber::new(&healer, cases.clone(), pace.clone())));
             mailbox::register(&pace);
             mailbox::register(&cases);
         }
@@ -71,9 +68,9 @@ impl Healer {
     }
 }
 
-/// Starts the scrubber. Call it on core 0, once the logs can be opened.
-pub(crate) fn start() {
-    mailbox::local::<Scrubber>().start();
+/// Starts the scrubber. Call it on core 0, once the logs can be opened and before any request arrives.
+pub(crate) async fn start() {
+    mailbox::local::<Scrubber>().start().await;
 }
 
 /// Has a segment examined, and repaired if it is damaged. It may be called on any core, and any number of times.
@@ -88,8 +85,9 @@ pub(crate) async fn describe(context: &CoreContext) -> ScrubResponse {
 }
 
 /// Starts to scrub this broker's replicas of `topics`, or all. It may be called on any core.
-pub(crate) async fn start_scrub(context: &CoreContext, topics: Option<Vec<String>>) {
-    on(context, 0, async |scrubber: Rc<Scrubber>| scrubber.request(topics).await).await;
+pub(crate) async fn start_scrub(context: &CoreContext, topics: Option<BTreeSet<String>>) {
+    // A task of its own, because a client that leaves must not cancel it halfway.
+    on(context, 0, async |scrubber: Rc<Scrubber>| spawn_task(scrubber.request(topics)).await).await;
 }
 
 /// Lists a replica that was fetched again in full among the repairs.

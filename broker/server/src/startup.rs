@@ -20,6 +20,7 @@ use tiering::store::Store;
 use crate::ServerError;
 use crate::auth::Auth;
 use crate::context::{CoreContext, Phase};
+use crate::healing;
 use crate::maintenance::catalogues::LastShutdown;
 use crate::metadata::service::Role;
 use crate::metadata::{BrokerLifecycle, CommittedRecords, Epochs, Node, ReplayedMetadata, Voter};
@@ -239,6 +240,7 @@ impl<'a> Startup<'a> {
         self.connect(&controller, layout.assignments, history).await?;
         record_takeovers(self.shard).await;
         start_periodic_tasks(self.shard).await;
+        healing::start().await;
         let keys = self.shard.auth.load_security_keys().await;
         keys.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
         initial_topics::create(self.shard).await?;

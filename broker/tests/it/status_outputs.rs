@@ -95,7 +95,9 @@ fn the_partitions_of_an_offline_directory_are_reported() {
     let table = broker.run(&["log", "dirs"], b"").out;
     assert_rows(&table, &[&format!("1\t{kept}\t1\t0\t{} B", batch.len())]);
     assert_rows(&table, &[&format!("1\t{lost}\t?\t?\t?\t?\t?\tKAFKA_STORAGE_ERROR")]);
-    fails(&broker.run(&["log", "scrub"], b""), 1, &format!("{lost} of broker 1 is offline"));
+    let scrub = broker.run(&["log", "scrub"], b"");
+    fails(&scrub, 1, &format!("{lost} of broker 1 is offline"));
+    fails(&scrub, 1, "cannot check 1 offline replica of broker 1");
 }
 
 #[test]

@@ -17,7 +17,7 @@ use serde::Serialize;
 use crate::brokers::Brokers;
 use crate::completeness::Completeness;
 use crate::failure::Failure;
-use crate::output::{JSON_VERSION, Output, Table, cell, format_time, remark};
+use crate::output::{JSON_VERSION, Output, Table, cell, count, format_time, remark};
 use crate::progress::{Progress, Unit};
 use crate::selection::running_brokers;
 
@@ -90,6 +90,9 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     if !arguments.status && !arguments.no_wait {
         wait(&mut client, &mut states, &mut completeness);
     }
+    // Order: after the scrub, during which a directory may have failed.
+    add_unchecked(&mut client, &states, &arguments.topics, &mut completeness)
+        .unwrap_or_else(|error| completeness.report(error));
     let listing = Listing::of(states, &arguments.topics, completeness);
     let mut output = Output::report();
     if arguments.json {
@@ -144,29 +147,33 @@ fn start(
     let mut states = States::new();
     for id in running_brokers(client, None)?.into_iter().filter(|id| ids.is_empty() || ids.contains(id)) {
         states.extend(send(client, id, &request, completeness).map(|state| (id, state)));
-        if states.contains_key(&id) {
-            add_unchecked(client, id, topics, completeness)
-                .unwrap_or_else(|error| completeness.report(error));
-        }
     }
     Ok(states)
 }
 
-/// The findings omit offline directories, and the topics that the user may not describe.
+/// The findings omit offline and missing directories, and the topics that the user may not describe.
 fn add_unchecked(
     client: &mut Client,
-    id: i32,
+    states: &States,
     topics: &[String],
     completeness: &mut Completeness,
 ) -> Result<(), ClientError> {
-    let dirs = client.retry(|client| client.log_dirs_of(id, None))?;
-    for dir in dirs.iter().filter(|it| it.error_code != 0) {
-        completeness
-            .omissions
-            .add(OmissionReason::Unavailable, format!("{} of broker {id} is offline", dir.log_dir));
+    let mut chosen = client.retry(Client::topics)?;
+    chosen.retain(|it| topics.is_empty() || topics.contains(&it.name));
+    for &id in states.keys() {
+        let dirs = client.retry(|client| client.log_dirs_of(id, None))?;
+        let mut add = |text| completeness.omissions.add(OmissionReason::Unavailable, text);
+        for dir in dirs.iter().filter(|it| it.error_code != 0) {
+            add(format!("{} of broker {id} is offline", dir.log_dir));
+        }
+        let partitions = chosen.iter().flat_map(|it| &it.partitions);
+        if let offline @ 1.. = partitions.filter(|it| it.offline.contains(&id)).count() {
+            add(format!("cannot check {} of broker {id}", count(offline as u64, "offline replica")));
+        }
+        let stored = dirs.iter().flat_map(|it| &it.topics).map(|it| &it.name);
+        completeness.add_hidden_topics(client, stored.filter(|_| topics.is_empty()))?;
     }
-    let stored = dirs.iter().flat_map(|it| &it.topics).map(|it| &it.name);
-    completeness.add_hidden_topics(client, stored.filter(|_| topics.is_empty()))
+    Ok(())
 }
 
 fn send(
@@ -217,7 +224,8 @@ fn is_scrubbing(state: &ScrubResponse) -> bool {
 
 /// A restart resets the counters, which would otherwise look like the end of the scrub.
 fn was_interrupted(earlier: &ScrubResponse, later: &ScrubResponse) -> bool {
-    earlier.done_partitions < earlier.requested_partitions && later.requested_partitions == 0
+    let is_reset = earlier.requested_partitions > 0 && later.requested_partitions == 0;
+    is_scrubbing(earlier) && (is_reset || later.checked_bytes < earlier.checked_bytes)
 }
 
 fn unsigned(number: i64) -> u64 {
@@ -283,7 +291,9 @@ mod tests {
         let states = [state(1, 2, 0), state(2, 2, 1), state(2, 2, 0), state(0, 0, 0)];
         assert_eq!(states.each_ref().map(is_scrubbing), [true, true, false, false]);
         assert_eq!(states.each_ref().map(|it| was_interrupted(&states[0], it)), [false, false, false, true]);
-        assert!(!was_interrupted(&states[2], &states[3]));
+        assert_eq!([1, 2].map(|at| was_interrupted(&states[at], &states[3])), [true, false]);
+        let before_restart = ScrubResponse { checked_bytes: 1, ..state(1, 2, 0) };
+        assert!(was_interrupted(&before_restart, &states[2]), "somebody else has started a scrub since");
     }
 
     #[test]

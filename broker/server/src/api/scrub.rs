@@ -33,7 +33,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ScrubR
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         if start {
-            healing::start_scrub(&shard.context, topics.map(Vec::from_iter)).await;
+            healing::start_scrub(&shard.context, topics).await;
         }
         let mut response = healing::describe(&shard.context).await;
         let failed = shard.context.mailbox.on_every_core(failed_logs).await;

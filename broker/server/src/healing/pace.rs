@@ -1,91 +1,91 @@
 //! Sets the pace of the scrubber's reads in each log directory, and counts them. It lives on core 0.
 
 use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use reactor::host;
-use storage::wait::Notifier;
 
-use crate::placement::PartitionId;
+use super::{Healer, on};
+use crate::context::CoreContext;
 
+/// A commit may queue behind one read, which takes half a millisecond at 125 MB/s.
+pub(super) const READ_BYTES_MIN: u64 = 64 << 10;
 /// However little there is to check in a period, it is read at this many bytes per second.
 const BYTE_RATE_MIN: u64 = 1 << 20;
-/// After a read, the disk is left to the clients for this many times as long. Reads take longer when it is busy.
-const PAUSE_FACTOR: u32 = 9;
-
-/// The scrub of a log's first segment from an offset on.
-#[derive(Clone, Copy)]
-pub(super) struct Step {
-    pub(super) id: PartitionId,
-    pub(super) from_offset: i64,
-    pub(super) dir: usize,
-    pub(super) is_requested: bool,
-}
+/// While clients use the disk, the scrubber has it for one part in this many of the time.
+const SHARE_ONE_IN: u64 = 10;
+/// A read may also have waited for a stopped process or a disk that hung.
+const PAUSE_NS_MAX: u64 = 5_000_000_000;
+/// Timers and reads that are late by this much are made up for.
+const SLACK_NS: u64 = 20_000_000;
+const CLIENT_POLL_INTERVAL_NS: u64 = 200_000_000;
 
 pub(super) struct Pace {
-    byte_rate_max: u64,
+    context: Rc<CoreContext>,
     dirs: Vec<DirectoryPace>,
-    request_ends: Notifier,
-    checked_bytes: Cell<u64>,
-    requested_bytes: Cell<u64>,
+    /// Since the broker started: the bytes of periodic scrubs, and of requested ones.
+    bytes: [Cell<u64>; 2],
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct DirectoryPace {
-    /// That of the periodic scrub, which waits while a requested one runs.
-    byte_rate: Cell<u64>,
-    has_request: Cell<bool>,
+    byte_rate: Cell<Option<u64>>,
+    due_ns: Cell<u64>,
+    has_clients: Cell<bool>,
+    poll_due_ns: Cell<u64>,
 }
 
 impl Pace {
-    pub(super) fn new(dirs: usize, byte_rate_max: u64) -> Self {
-        Self {
-            byte_rate_max,
-            dirs: (0..dirs).map(|_| DirectoryPace::default()).collect(),
-            request_ends: Notifier::default(),
-            checked_bytes: Cell::new(0),
-            requested_bytes: Cell::new(0),
+    pub(super) fn new(context: Rc<CoreContext>, dirs: usize) -> Self {
+        Self { context, dirs: vec![DirectoryPace::default(); dirs], bytes: Default::default() }
+    }
+
+    pub(super) fn bytes(&self, is_requested: bool) -> u64 {
+        self.bytes[usize::from(is_requested)].get()
+    }
+
+    /// `None` cancels the directory's step.
+    pub(super) fn set_byte_rate(&self, dir: usize, needed: Option<u64>) {
+        self.dirs[dir]
+            .byte_rate
+            .set(needed.map(|it| it.max(BYTE_RATE_MIN).min(self.context.config.scrub_byte_rate)));
+    }
+
+    /// Counts `bytes` and waits until more are due. Returns how many, or `None` if the step is cancelled.
+    pub(super) async fn after_read(
+        &self,
+        dir: usize,
+        is_requested: bool,
+        bytes: u64,
+        took_ns: u64,
+    ) -> Option<u64> {
+        self.bytes[usize::from(is_requested)].update(|it| it + bytes);
+        let has_clients = self.has_clients(dir).await;
+        let (it, now_ns) = (&self.dirs[dir], host().now_ns());
+        let byte_rate = it.byte_rate.get()?;
+        // Small files take their time mostly outside the device.
+        let pauses = if bytes < READ_BYTES_MIN { 1 } else { SHARE_ONE_IN - 1 };
+        let pause_ns = if has_clients { (took_ns * pauses).min(PAUSE_NS_MAX) } else { 0 };
+        let due_ns = it.due_ns.get().max(now_ns.saturating_sub(took_ns + SLACK_NS));
+        it.due_ns.set(due_ns + bytes * 1_000_000_000 / byte_rate);
+        if let wait_ns @ 1.. = it.due_ns.get().saturating_sub(now_ns).max(pause_ns) {
+            host().sleep(Duration::from_nanos(wait_ns)).await;
         }
+        // Two milliseconds' worth, so that messages between the cores do not limit the rate.
+        Some(if has_clients { READ_BYTES_MIN } else { (byte_rate / 500).clamp(READ_BYTES_MIN, 4 << 20) })
     }
 
-    /// A periodic scrub takes half of its period, which leaves time for new data and for a busy disk.
-    pub(super) fn plan_pass(&self, dir: usize, bytes: u64, period_ms: i64) {
-        let rate = u128::from(bytes) * 2 * 1000 / u128::from(period_ms.unsigned_abs());
-        self.dirs[dir].byte_rate.set(u64::try_from(rate).unwrap_or(u64::MAX).max(BYTE_RATE_MIN));
-    }
-
-    /// Returns whether a requested scrub was running.
-    pub(super) fn set_requested(&self, dir: usize, has_request: bool) -> bool {
-        let had_request = self.dirs[dir].has_request.replace(has_request);
-        self.request_ends.notify_all();
-        had_request
-    }
-
-    /// All that was read since the broker started.
-    pub(super) fn checked_bytes(&self) -> u64 {
-        self.checked_bytes.get()
-    }
-
-    /// The part of that which was requested.
-    pub(super) fn requested_bytes(&self) -> u64 {
-        self.requested_bytes.get()
-    }
-
-    /// Counts a read that `took` so long, and waits until the next one is due.
-    pub(super) async fn after_read(&self, step: Step, bytes: u64, took: Duration) {
-        let directory = &self.dirs[step.dir];
-        self.checked_bytes.set(self.checked_bytes.get() + bytes);
-        let byte_rate = if step.is_requested {
-            self.requested_bytes.set(self.requested_bytes.get() + bytes);
-            self.byte_rate_max
-        } else {
-            self.request_ends.until_true(|| !directory.has_request.get()).await;
-            directory.byte_rate.get().min(self.byte_rate_max)
-        };
-        let interval = Duration::from_nanos(bytes * 1_000_000_000 / byte_rate);
-        host().sleep(interval.saturating_sub(took).max((took * PAUSE_FACTOR).min(PAUSE_MAX))).await;
+    /// The clients of any core count.
+    async fn has_clients(&self, dir: usize) -> bool {
+        let it = &self.dirs[dir];
+        if host().now_ns() >= it.poll_due_ns.get() {
+            let ask = async move |healer: Rc<Healer>| healer.partitions.log_dirs[dir].health.has_clients();
+            let answers = join_all((0..self.context.cores).map(|core| on(&self.context, core, ask))).await;
+            it.has_clients.set(answers.contains(&true));
+            it.poll_due_ns.set(host().now_ns() + CLIENT_POLL_INTERVAL_NS);
+        }
+        it.has_clients.get()
     }
 }
-
-/// A read may also have waited for a stopped process or a disk that hung.
-const PAUSE_MAX: Duration = Duration::from_secs(5);

@@ -1,24 +1,28 @@
-//! Has every segment read once per period, and on request. It runs on core 0, with one position and one rate for
+//! Has every segment read once per period, and on request. It runs on core 0, with one [`Pass`] and one rate for
 //! each log directory, however the logs are spread over the cores.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::metadata::Topic;
+use futures_util::future::join_all;
 use protocol::messages::ScrubResponse;
 use reactor::log_limit::FailureStreak;
+use reactor::timeout::with_timeout;
 use reactor::{budget, host};
 use storage::disk::Class;
+use storage::wait::Notifier;
 
 use super::cases::Cases;
-use super::pace::{Pace, Step};
-use super::progress_file::{Pass, Progress};
-use super::scrub::Scrubbed;
+use super::pace::Pace;
+use super::pass::{Pass, Reason};
+use super::progress_file::{Position, Progress};
+use super::scrub::{Remainder, Step};
 use super::{Healer, on};
 use crate::context::CoreContext;
 use crate::partition::log_dir::LogDir;
-use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
 
 /// The first pass waits for a broker to settle.
@@ -26,7 +30,8 @@ const FIRST_PASS_DELAY_MS: i64 = 600_000;
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The wall clock may jump.
 const CLOCK_CHECK_INTERVAL_MS: i64 = 60_000;
-const MOVE_WAIT: Duration = Duration::from_millis(100);
+/// For a partition that is changing its core, or cannot be opened during a shortage.
+const RETRY_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) struct Scrubber {
     context: Rc<CoreContext>,
@@ -38,207 +43,186 @@ pub(super) struct Scrubber {
 
 struct Directory {
     log_dir: Rc<LogDir>,
-    progress: Cell<Progress>,
-    /// The logs that wait for a requested scrub.
-    requested: RefCell<BTreeSet<PartitionId>>,
-    /// When a scrub of all logs was requested, unless it has ended.
-    all_requested_ms: Cell<Option<i64>>,
+    pass: RefCell<Pass>,
+    changes: Notifier,
 }
 
 /// The totals of the requested scrubs, since there last was none.
 #[derive(Clone, Copy, Default)]
 struct Requests {
-    partitions: usize,
-    done_partitions: usize,
+    partitions: i32,
+    done_partitions: i32,
     bytes: u64,
     /// What earlier requests have read.
     earlier_bytes: u64,
 }
 
 impl Scrubber {
-    pub(super) fn new(
-        context: Rc<CoreContext>,
-        partitions: &Partitions,
-        cases: Rc<Cases>,
-        pace: Rc<Pace>,
-    ) -> Self {
-        let directory = |log_dir: &Rc<LogDir>| Directory {
-            log_dir: log_dir.clone(),
-            progress: Cell::new(Progress::new(host().wall_ms())),
-            requested: RefCell::default(),
-            all_requested_ms: Cell::default(),
-        };
-        let dirs = partitions.log_dirs.iter().map(directory).collect();
-        Self { context, cases, dirs, pace, requests: Cell::default() }
+    pub(super) fn new(healer: &Healer, cases: Rc<Cases>, pace: Rc<Pace>) -> Self {
+        let directory =
+            |log_dir| Directory { log_dir, pass: RefCell::default(), changes: Notifier::default() };
+        let dirs = healer.partitions.log_dirs.iter().cloned().map(directory).collect();
+        Self { context: healer.context.clone(), cases, dirs, pace, requests: Cell::default() }
     }
 
-    pub(super) fn start(self: &Rc<Self>) {
-        for (dir, _) in self.usable_dirs() {
-            host().spawn(Class::Background, Box::pin(self.clone().run(dir)));
+    pub(super) async fn start(self: Rc<Self>) {
+        for (dir, directory) in self.dirs.iter().enumerate().filter(|(_, it)| it.is_usable()) {
+            let (saved, config) = (Progress::read(&*directory.log_dir.disk).await, &self.context.config);
+            let delay_ms = if saved.is_some() { config.log_initial_task_delay_ms as i64 } else { i64::MAX };
+            let saved = saved
+                .unwrap_or((Progress { checked_since_ms: host().wall_ms(), ..Progress::default() }, vec![]));
+            directory.pass.replace(Pass::new(saved.0));
+            saved.1.iter().for_each(|(id, base_offset)| self.cases.open(*id, *base_offset));
+            let delay_ms = delay_ms.min(FIRST_PASS_DELAY_MS).min(config.scrub_period_ms / 2);
+            host().spawn(Class::Background, Box::pin(self.clone().run(dir, delay_ms)));
+            host().spawn(Class::Background, Box::pin(self.clone().keep_saved(dir, saved)));
         }
     }
 
     pub(super) fn describe(&self) -> ScrubResponse {
-        let checked_since_ms = self.usable_dirs().map(|(_, it)| it.progress.get().checked_since_ms).min();
-        let (requests, now_ms) = (self.requests.get(), host().wall_ms());
-        let done_bytes = self.pace.requested_bytes() - requests.earlier_bytes;
-        let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+        let since_ms = self.dirs.iter().filter(|it| it.is_usable()).map(|it| it.progress().checked_since_ms);
+        let requests = self.requests.get();
+        let done_bytes = self.pace.bytes(true) - requests.earlier_bytes;
         ScrubResponse {
             period_ms: self.context.config.scrub_period_ms,
-            unchecked_ms: checked_since_ms.map_or(0, |it| now_ms.saturating_sub(it).max(0)),
-            checked_bytes: self.pace.checked_bytes() as i64,
+            unchecked_ms: since_ms
+                .filter(|it| *it != 0)
+                .min()
+                .map_or(0, |it| host().wall_ms().saturating_sub(it).max(0)),
+            checked_bytes: (self.pace.bytes(false) + self.pace.bytes(true)) as i64,
             repairs: self.cases.repair_count(),
-            requested_partitions: count(requests.partitions),
-            done_partitions: count(requests.done_partitions),
+            requested_partitions: requests.partitions,
+            done_partitions: requests.done_partitions,
             requested_bytes: requests.bytes.max(done_bytes) as i64,
             done_bytes: done_bytes as i64,
-            pending_segments: count(self.cases.pending()),
+            pending_segments: i32::try_from(self.cases.pending()).unwrap_or(i32::MAX),
             findings: self.cases.findings(),
             ..ScrubResponse::default()
         }
     }
 
-    pub(super) async fn request(self: &Rc<Self>, topics: Option<Vec<String>>) {
-        let id_of = |name: &String| Some(self.context.image.borrow().topics.by_name(name)?.id);
-        let topics: Option<BTreeSet<_>> = topics.map(|names| names.iter().filter_map(id_of).collect());
-        let (requested_ms, mut listings) = (host().wall_ms(), Vec::new());
-        for (dir, _) in self.usable_dirs() {
-            let mut logs = self.list_logs(dir).await;
-            logs.retain(|id, _| topics.as_ref().is_none_or(|it| it.contains(&id.topic)));
-            listings.push((dir, logs));
-        }
+    pub(super) async fn request(self: Rc<Self>, topics: Option<BTreeSet<String>>) {
+        let (position, reason) =
+            (Position::first(host().wall_ms()), topics.as_ref().map_or(Reason::Requested, |_| Reason::Named));
+        let replicas = self.list(None, topics.as_ref()).await;
         if self.requests.get().done_partitions == self.requests.get().partitions {
-            self.requests.set(Requests { earlier_bytes: self.pace.requested_bytes(), ..Requests::default() });
+            self.requests.set(Requests { earlier_bytes: self.pace.bytes(true), ..Requests::default() });
         }
-        for (dir, logs) in listings {
-            self.enqueue(dir, logs);
-            if topics.is_none() {
-                self.dirs[dir].all_requested_ms.set(Some(requested_ms));
-            }
-            if !self.pace.set_requested(dir, true) {
-                host().spawn(Class::Background, Box::pin(self.clone().run_requested(dir)));
-            }
-        }
-    }
-
-    fn enqueue(&self, dir: usize, logs: BTreeMap<PartitionId, u64>) {
-        let (mut queue, mut requests) = (self.dirs[dir].requested.borrow_mut(), self.requests.get());
-        for (_, bytes) in logs.into_iter().filter(|(id, _)| queue.insert(*id)) {
-            requests.partitions += 1;
-            requests.bytes += bytes;
-        }
-        self.requests.set(requests);
-    }
-
-    fn usable_dirs(&self) -> impl Iterator<Item = (usize, &Directory)> {
-        self.dirs
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| it.log_dir.location.is_log_dir && !it.log_dir.health.is_offline())
-    }
-
-    fn may_use(&self, dir: usize) -> bool {
-        !self.context.is_closing() && !self.dirs[dir].log_dir.health.is_offline()
-    }
-
-    async fn run(self: Rc<Self>, dir: usize) {
-        let (directory, config) = (&self.dirs[dir], &self.context.config);
-        let saved = Progress::read(&*directory.log_dir.disk).await;
-        let mut first_due_ms = host().wall_ms() + FIRST_PASS_DELAY_MS.min(config.scrub_period_ms / 2);
-        if let Some((progress, damaged)) = &saved {
-            directory.progress.set(*progress);
-            damaged.iter().for_each(|(id, base_offset)| self.cases.open(*id, *base_offset));
-            first_due_ms =
-                host().wall_ms() + (config.log_initial_task_delay_ms as i64).min(config.scrub_period_ms / 2);
-        }
-        let saved = saved.unwrap_or_else(|| (directory.progress.get(), Vec::new()));
-        host().spawn(Class::Background, Box::pin(self.clone().keep_saved(dir, saved)));
-        while config.scrub_period_ms > 0 && self.may_use(dir) {
-            let now_ms = host().wall_ms();
-            first_due_ms = first_due_ms.min(now_ms + FIRST_PASS_DELAY_MS);
-            match directory.progress.get().due_ms(config.scrub_period_ms, now_ms).max(first_due_ms) - now_ms {
-                wait_ms @ 1.. => {
-                    host().sleep(Duration::from_millis(wait_ms.min(CLOCK_CHECK_INTERVAL_MS) as u64)).await
-                }
-                _ => self.run_pass(dir).await,
-            }
-        }
-    }
-
-    async fn run_pass(&self, dir: usize) {
-        let (directory, now_ms) = (&self.dirs[dir], host().wall_ms());
-        let (logs, resumed) = (self.list_logs(dir).await, directory.progress.get().pass);
-        self.pace.plan_pass(dir, logs.values().sum(), self.context.config.scrub_period_ms);
-        let started_ms = resumed.map_or(now_ms, |it| it.started_ms);
-        for id in logs.into_keys().filter(|id| resumed.is_none_or(|it| it.id <= *id)) {
-            let from_offset = resumed.filter(|it| it.id == id).map_or(0, |it| it.from_offset);
-            let mut step = Some(Step { id, from_offset, dir, is_requested: false });
-            while let Some(now @ Step { from_offset, .. }) = step {
-                let pass = Some(Pass { started_ms, id, from_offset });
-                directory.progress.set(directory.progress.get().with_pass(pass));
-                step = self.scrub(now).await;
-                if !self.may_use(dir) {
-                    return;
-                }
-            }
-        }
-        directory.progress.set(directory.progress.get().with_complete_pass(started_ms).with_pass(None));
-    }
-
-    async fn run_requested(self: Rc<Self>, dir: usize) {
-        let directory = &self.dirs[dir];
-        let next = || directory.requested.borrow_mut().pop_first();
-        while let Some(id) = next() {
+        for (dir, id, left) in replicas.into_iter().flatten() {
             self.cases.reopen(id);
-            let mut step = Some(Step { id, from_offset: 0, dir, is_requested: true });
-            while let Some(now) = step.filter(|_| self.may_use(dir)) {
-                step = self.scrub(now).await;
+            if self.dirs[dir].pass.borrow_mut().add(id, left, reason) {
+                self.requests.update(|it| Requests {
+                    partitions: it.partitions + 1,
+                    bytes: it.bytes + left.bytes,
+                    ..it
+                });
             }
-            self.requests.set(Requests {
-                done_partitions: self.requests.get().done_partitions + 1,
-                ..self.requests.get()
-            });
+            budget::yield_if_spent().await;
         }
-        if let Some(started_ms) = directory.all_requested_ms.take().filter(|_| self.may_use(dir)) {
-            directory.progress.set(directory.progress.get().with_complete_pass(started_ms));
-        }
-        self.pace.set_requested(dir, false);
-    }
-
-    /// Returns the log's next step.
-    async fn scrub(&self, step: Step) -> Option<Step> {
-        let scrubbing = async move |healer: Rc<Healer>| healer.scrub(step).await;
-        let scrubbed = on(&self.context, self.context.owner(step.id), scrubbing).await;
-        host().yield_as(Class::Background).await;
-        match scrubbed {
-            Scrubbed::Segment(base_offset) => Some(Step { from_offset: base_offset + 1, ..step }),
-            Scrubbed::End => None,
-            Scrubbed::Moved => {
-                host().sleep(MOVE_WAIT).await;
-                Some(step)
+        for (dir, directory) in self.dirs.iter().enumerate() {
+            let mut pass = directory.pass.borrow_mut();
+            match reason {
+                Reason::Named => pass.interrupt(),
+                _ => pass.begin(position, 0, host().wall_ms()),
             }
+            self.pace.set_byte_rate(dir, pass.byte_rate(host().now_ns()));
+            drop(pass);
+            directory.changes.notify_all();
         }
     }
 
-    async fn list_logs(&self, dir: usize) -> BTreeMap<PartitionId, u64> {
-        let mut logs = BTreeMap::new();
-        for core in 0..self.context.cores {
-            for log in on(&self.context, core, async move |it: Rc<Healer>| it.list_logs(dir).await).await {
-                logs.extend([log]);
-                budget::yield_if_spent().await;
-            }
-        }
-        logs
+    /// This broker's replicas by core. The metadata has each exactly once, however they move meanwhile.
+    async fn list(
+        &self,
+        dir: Option<usize>,
+        topics: Option<&BTreeSet<String>>,
+    ) -> Vec<Vec<(usize, PartitionId, Remainder)>> {
+        let (context, mut ids) = (&self.context, vec![Vec::new(); self.context.cores]);
+        let mut add = |topic: &Topic| {
+            let is_chosen = topics.is_none_or(|it| it.contains(&*topic.name));
+            let own = topic
+                .partitions()
+                .iter()
+                .filter(|it| is_chosen && it.replicas.contains(&context.config.node_id));
+            own.map(|it| PartitionId { topic: topic.id, index: it.index })
+                .for_each(|id| ids[context.owner(id)].push(id));
+        };
+        context.scan_topics(&mut add).await;
+        let measure = |(core, ids)| on(context, core, async move |it: Rc<Healer>| it.measure(ids, dir).await);
+        join_all(ids.into_iter().enumerate().map(measure)).await
     }
 
+    async fn run(self: Rc<Self>, dir: usize, delay_ms: i64) {
+        let (directory, period_ms) = (&self.dirs[dir], self.context.config.scrub_period_ms);
+        let first_due_ms = (host().now_ns() / 1_000_000) as i64 + delay_ms;
+        while !self.context.is_closing() {
+            let (now_ms, mut wait_ms) = (host().wall_ms(), CLOCK_CHECK_INTERVAL_MS);
+            if period_ms > 0 && directory.is_usable() && !directory.pass.borrow().is_running() {
+                let due_in_ms = directory.progress().due_ms(period_ms, now_ms) - now_ms;
+                wait_ms = wait_ms.min(due_in_ms.max(first_due_ms - (host().now_ns() / 1_000_000) as i64));
+            }
+            if wait_ms <= 0 {
+                self.begin_periodic(dir).await;
+            }
+            let step = directory.pass.borrow_mut().next_step();
+            match step {
+                Some(step) => self.take(dir, step).await,
+                None => {
+                    _ = with_timeout(
+                        Duration::from_millis(wait_ms.max(1) as u64),
+                        directory.changes.notified(),
+                    )
+                    .await
+                }
+            }
+        }
+    }
+
+    /// A periodic pass takes half of its period, which leaves time for a busy disk and for requests.
+    async fn begin_periodic(&self, dir: usize) {
+        let (directory, now_ms) = (&self.dirs[dir], host().wall_ms());
+        let position = directory.progress().position.unwrap_or(Position::first(now_ms));
+        for (_, id, left) in
+            self.list(Some(dir), None).await.into_iter().flatten().filter(|it| it.1 >= position.id)
+        {
+            let left = left.starting_at(if id == position.id { position.from_offset } else { 0 });
+            directory.pass.borrow_mut().add(id, left, Reason::Periodic);
+            budget::yield_if_spent().await;
+        }
+        let left_ms =
+            self.context.config.scrub_period_ms / 2 - now_ms.saturating_sub(position.started_ms).max(0);
+        let deadline_ns = host().now_ns().saturating_add((left_ms.max(1) as u64).saturating_mul(1_000_000));
+        directory.pass.borrow_mut().begin(position, deadline_ns, host().wall_ms());
+    }
+
+    async fn take(&self, dir: usize, step: Step) {
+        let directory = &self.dirs[dir];
+        self.pace.set_byte_rate(dir, directory.pass.borrow().byte_rate(host().now_ns()));
+        let scrubbing = async move |healer: Rc<Healer>| healer.scrub(dir, step).await;
+        let Some(scrubbed) = on(&self.context, self.context.owner(step.id), scrubbing).await else {
+            return host().sleep(RETRY_WAIT).await;
+        };
+        scrubbed.suspect.into_iter().for_each(|base_offset| self.cases.open(step.id, base_offset));
+        // A shutdown takes logs offline, which must not pass for their check.
+        if !self.context.is_closing() && directory.pass.borrow_mut().end_step(scrubbed.left, host().now_ns())
+        {
+            self.requests.update(|it| Requests { done_partitions: it.done_partitions + 1, ..it });
+        }
+        directory.changes.notify_all();
+    }
+
+    /// The end of a pass is saved at once, so that a restart does not bring an older age back.
     async fn keep_saved(self: Rc<Self>, dir: usize, mut saved: (Progress, Vec<(PartitionId, i64)>)) {
         let (directory, failures) = (&self.dirs[dir], FailureStreak::default());
+        let mut since_ms = saved.0.checked_since_ms;
         loop {
-            host().sleep(SAVE_INTERVAL).await;
-            if !self.may_use(dir) {
+            let has_ended = || directory.progress().checked_since_ms != since_ms;
+            with_timeout(SAVE_INTERVAL, directory.changes.until_true(has_ended)).await;
+            if self.context.is_closing() || !directory.is_usable() {
                 return;
             }
-            let now = (directory.progress.get(), self.cases.damaged());
+            let now = (directory.progress(), self.cases.damaged());
+            since_ms = now.0.checked_since_ms;
             if now == saved {
                 continue;
             }
@@ -250,5 +234,15 @@ impl Scrubber {
                 Err(_) => {}
             }
         }
+    }
+}
+
+impl Directory {
+    fn progress(&self) -> Progress {
+        self.pass.borrow().progress()
+    }
+
+    fn is_usable(&self) -> bool {
+        self.log_dir.location.is_log_dir && !self.log_dir.health.is_offline()
     }
 }

@@ -9,7 +9,6 @@ use storage::disk::Class;
 
 use super::{Shard, core_balancer, load_reporter};
 use crate::context::CoreContext;
-use crate::healing;
 use crate::mailbox;
 use crate::memory::MemoryArbiter;
 use crate::partition::log_dir::watched_disk;
@@ -68,7 +67,6 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
         shard.replication.warn_of_tiered_topics();
         core_balancer::start(context);
         load_reporter::start(shard);
-        healing::start();
         shard.schemas.preload();
         every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_cordoned_dirs().await);
     }

@@ -20,6 +20,8 @@ use crate::clients::topic;
 use crate::core_moves;
 use crate::slow_disk::Hang;
 
+mod scrubbing;
+
 const TOPIC: &str = "alpha";
 const MIB: u64 = 1 << 20;
 

@@ -141,6 +141,11 @@ impl DiskHealth {
         self.watch.has_written_in_background_since(time_ns)
     }
 
+    /// Whether a producer, consumer or follower has recently waited for this core's I/O on the disk.
+    pub(crate) fn has_clients(&self) -> bool {
+        self.watch.has_clients()
+    }
+
     /// See [`DiskWatch::tick`].
     pub(crate) fn tick(&self) -> Vec<Stall> {
         let stalls = self.watch.tick();

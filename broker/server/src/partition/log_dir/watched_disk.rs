@@ -27,6 +27,8 @@ use crate::memory::DiskGate;
 pub(crate) const TICK: Duration = Duration::from_millis(500);
 /// An operation that was not polled for this many ticks has no task waiting for it.
 const UNPOLLED_TICKS_MAX: u32 = 4;
+/// A client's next operation is expected for up to this many ticks.
+const CLIENT_TICKS: u32 = 2;
 /// The start of an operation that waits no longer.
 const COMPLETED: u32 = u32::MAX;
 
@@ -39,6 +41,8 @@ pub(crate) struct DiskWatch {
     /// The background writes in progress, and when the last one ended.
     background_writes: Cell<usize>,
     background_end_ns: Cell<u64>,
+    /// Clients count as using the disk before this tick.
+    clients_until_tick: Cell<u32>,
 }
 
 struct Waiting {
@@ -82,6 +86,7 @@ impl DiskWatch {
             space: Cell::new(None),
             background_writes: Cell::new(0),
             background_end_ns: Cell::new(0),
+            clients_until_tick: Cell::new(0),
         })
     }
 
@@ -91,6 +96,14 @@ impl DiskWatch {
 
     pub(super) fn has_written_in_background_since(&self, time_ns: u64) -> bool {
         self.background_writes.get() > 0 || self.background_end_ns.get() > time_ns
+    }
+
+    pub(super) fn has_clients(&self) -> bool {
+        self.tick.get() < self.clients_until_tick.get()
+    }
+
+    fn record_client(&self) {
+        self.clients_until_tick.set(self.tick.get() + CLIENT_TICKS);
     }
 
     /// Advances the time, and returns the operations that have stalled.
@@ -198,6 +211,7 @@ struct WatchedSlot {
 
 impl WriteSlot for WatchedSlot {
     fn start(&mut self, position: u64, data: Buffer, sync: Sync) {
+        self.registration.watch.record_client();
         self.slot.start(position, data, sync);
     }
 
@@ -333,6 +347,10 @@ impl File for WatchedFile {
     }
 
     fn read_at(&self, position: u64, bytes: usize, class: Class) -> LocalFuture<'_, io::Result<Bytes>> {
+        // The scrubber reads producer snapshots in this class too.
+        if class == Class::Read && !self.is_urgent && self.path.ends_with(".log") {
+            self.watch.record_client();
+        }
         self.run("read", self.file.read_at(position, bytes, class))
     }
 
@@ -343,6 +361,9 @@ impl File for WatchedFile {
         sync: Sync,
         class: Class,
     ) -> LocalFuture<'_, io::Result<()>> {
+        if class == Class::Append && !self.is_urgent {
+            self.watch.record_client();
+        }
         let bytes = data.len();
         let writing = self.run("write", self.file.write_at(position, data, sync, class));
         // The commit log's header is written twice a second, and delays nothing.
