@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::heading::FileHeader;
+use crate::markdown::escaped;
 use crate::result::{RunResult, TargetFacts};
 use crate::runner::{self, Turn};
 use crate::session::Session;
@@ -150,25 +151,25 @@ impl Comparison {
     }
 
     fn markdown(&self) -> String {
-        let mut text = format!("## {}: ", self.workload.name);
         let names: Vec<&str> = self.targets.iter().map(|target| target.name.as_str()).collect();
-        text += &names.join(" and ");
-        text += "\n\n";
+        let mut text = format!("## {}: {}\n\n", escaped(&self.workload.name), escaped(&names.join(" and ")));
         for target in &self.targets {
-            text += &format!("- {}\n", target.conditions());
+            text += &format!("- {}\n", escaped(&target.conditions()));
         }
         text += "\n";
         text += &self.table.markdown();
         let bad = self.runs.iter().filter_map(|run| run.trouble.as_ref().map(|problem| (run, problem)));
         for (run, problem) in bad {
-            text += &format!("\nNot counted: round {} of {}: {problem}\n", run.round, run.target);
+            let line = format!("Not counted: round {} of {}: {problem}", run.round, run.target);
+            text += &format!("\n{}\n", escaped(&line));
         }
         if !self.complete {
             text += "\nIncomplete: not all rounds were run.\n";
         }
         text += &self.table.details_markdown();
         for run in self.runs.iter().filter(|run| run.trouble.is_none() && !run.marks.is_empty()) {
-            text += &format!("\nNo ratio: round {} of {}: {}\n", run.round, run.target, run.marks.join("; "));
+            let line = format!("No ratio: round {} of {}: {}", run.round, run.target, run.marks.join("; "));
+            text += &format!("\n{}\n", escaped(&line));
         }
         text
     }

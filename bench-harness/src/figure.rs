@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::caveat::{self, Caveat};
 use crate::cost::CPU_SCOPE;
+use crate::markdown::escaped;
 use crate::number;
 use crate::result::{ClusterFacts, RunResult, TargetFacts};
 
@@ -178,6 +179,7 @@ pub(crate) fn markdown(labels: &[String], rows: &[Row]) -> String {
 
 /// The head of a table whose rows start with a name and a unit.
 pub(crate) fn markdown_head(headings: &[String]) -> String {
+    let headings = Vec::from_iter(headings.iter().map(|it| escaped(it)));
     format!("| | | {} |\n|--|--|{}", headings.join(" | "), "--:|".repeat(headings.len()))
 }
 

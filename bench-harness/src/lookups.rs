@@ -24,6 +24,7 @@ use crate::conditions::fixed;
 use crate::cost::CPU_SCOPE;
 use crate::failure::Failure;
 use crate::load::Observer;
+use crate::markdown::escaped;
 use crate::number;
 use crate::result::{ClusterFacts, CostSource, TargetFacts};
 use crate::stop;
@@ -187,7 +188,7 @@ fn markdown(it: &Document) -> String {
     let what = name_of(it.what);
     let mut text = format!(
         "## lookups: {}, {what} of {} for {} at once, {}\n\n| | | |\n|--|--|--:|\n",
-        it.target.title(),
+        escaped(&it.target.title()),
         number::with_noun(it.topics, "topic"),
         number::with_noun(it.clients, "client"),
         number::with_noun(it.rounds, "round")
@@ -207,5 +208,5 @@ fn markdown(it: &Document) -> String {
         }
         let _ = write!(text, "\n{CPU_SCOPE}");
     }
-    format!("{text}\n\nConditions: {}.\n", fixed::describe(None, it.cluster, &it.target))
+    format!("{text}\n\nConditions: {}.\n", escaped(&fixed::describe(None, it.cluster, &it.target)))
 }

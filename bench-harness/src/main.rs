@@ -24,6 +24,7 @@ mod live;
 mod load;
 mod lookups;
 mod machine;
+mod markdown;
 mod merge;
 mod number;
 mod omb;

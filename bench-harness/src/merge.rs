@@ -8,7 +8,6 @@ mod shares;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -49,7 +48,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
 
 fn read(path: &Path) -> Result<Named, Failure> {
     let name = path.display().to_string();
-    let text = fs::read_to_string(path).map_err(|error| Failure::usage(format!("{name}: {error}")))?;
+    let text = security::text::read(path).map_err(|error| Failure::usage(format!("{name}: {error}")))?;
     match serde_json::from_str::<RunResult>(&text) {
         Ok(result) if result.format == FORMAT => Ok((name, result)),
         Ok(result) => Err(Failure::usage(format!("{name}: unknown format {}", result.format))),

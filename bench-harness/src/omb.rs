@@ -66,7 +66,7 @@ const UNLIMITED_RATE: f64 = 1e7;
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let read = |path: &PathBuf| {
-        fs::read_to_string(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
+        security::text::read(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
     };
     let path = args.file.display().to_string();
     let mut converted = convert(&path, &read(&args.file)?)?;

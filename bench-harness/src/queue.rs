@@ -19,6 +19,7 @@ use crate::clock;
 use crate::failure::Failure;
 use crate::figure::{self, Row};
 use crate::heading::FileHeader;
+use crate::markdown::escaped;
 use crate::result::TargetFacts;
 use crate::runner::{self, Speed, Turn};
 use crate::session::{Session, SessionArgs};
@@ -118,15 +119,15 @@ impl Findings {
     fn markdown(&self) -> String {
         let mut text = format!("## queue: {}\n\n", self.load);
         for runs in &self.targets {
-            let _ = writeln!(text, "- {}", runs.target.conditions());
+            let _ = writeln!(text, "- {}", escaped(&runs.target.conditions()));
         }
         let labels: Vec<String> = self.targets.iter().map(|it| it.target.name.clone()).collect();
         let _ = writeln!(text, "\n{}\n\n{}", figure::markdown(&labels, &self.rows()), figure::legend());
         text += "In each counted run, every record arrived intact and was accepted exactly once.\n";
         for warning in self.warnings() {
-            let _ = writeln!(text, "\n{warning}");
+            let _ = writeln!(text, "\n{}", escaped(&warning));
         }
-        text.extend(self.conditions().iter().map(|it| format!("\nConditions of {it}.\n")));
+        text.extend(self.conditions().iter().map(|it| format!("\nConditions of {}.\n", escaped(it))));
         text
     }
 

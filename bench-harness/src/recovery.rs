@@ -26,6 +26,7 @@ use crate::conditions::isr_watch::IsrWatch;
 use crate::failure::Failure;
 use crate::figure::{self, Figure};
 use crate::heading::FileHeader;
+use crate::markdown::escaped;
 use crate::number;
 use crate::random::Random;
 use crate::result::{ClusterFacts, TargetFacts};
@@ -326,11 +327,12 @@ fn markdown(documents: &[Document]) -> String {
     }
     for document in documents {
         for trouble in &document.troubles {
-            let _ = write!(text, "\nNot counted: {}, {trouble}\n", document.target.name);
+            let _ = write!(text, "\nNot counted: {}, {}\n", escaped(&document.target.name), escaped(trouble));
         }
     }
     for Document { target, rounds, .. } in documents {
-        let _ = writeln!(text, "\nConditions of {}: {}.", target.name, conditions(rounds, target));
+        let line = format!("Conditions of {}: {}.", target.name, conditions(rounds, target));
+        let _ = writeln!(text, "\n{}", escaped(&line));
     }
     text
 }

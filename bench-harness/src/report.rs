@@ -129,7 +129,7 @@ pub(crate) fn write(files: &[PathBuf], output: &Path) -> Result<String, Failure>
     };
     let mut texts = Vec::new();
     for path in expand_directories(files)? {
-        let text = fs::read_to_string(&path)
+        let text = security::text::read(&path)
             .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
         texts.push((path.display().to_string(), text));
     }

@@ -25,6 +25,7 @@ use crate::failure::Failure;
 use crate::latency;
 use crate::load::{Observer, raise_open_file_limit};
 use crate::machine::{CpuTimes, CpuUtilization};
+use crate::markdown::escaped;
 use crate::number;
 use crate::number::seconds;
 use crate::result::{ClusterFacts, Percentiles, TargetFacts};
@@ -255,7 +256,7 @@ fn markdown(it: &Document) -> String {
     let consume = if load.consume { ", with consumed input" } else { "" };
     let mut text = format!(
         "## transactions: {}, {} of {} of {} bytes{consume}, {}\n\n| | | |\n|--|--|--:|\n",
-        it.target.title(),
+        escaped(&it.target.title()),
         number::with_noun(load.producers, "producer"),
         number::with_noun(load.records, "record"),
         load.size,
@@ -287,11 +288,11 @@ fn markdown(it: &Document) -> String {
     }
     let verdict = it.wrong.as_ref().map_or(
         "Verified: every committed record was read exactly once, and no other record.".to_owned(),
-        |why| format!("Invalid run: {why}."),
+        |why| format!("Invalid run: {}.", escaped(why)),
     );
     let records_per_batch = f64::from(load.records) / f64::from(load.records.min(load.partitions));
     let conditions = fixed::describe(Some(records_per_batch), it.cluster, &it.target);
-    let _ = writeln!(text, "\n{verdict}\n\nConditions: {conditions}.");
+    let _ = writeln!(text, "\n{verdict}\n\nConditions: {}.", escaped(&conditions));
     if !it.caveats.is_empty() {
         let _ = writeln!(text, "\nMARKED: {}.", caveat::list(&it.caveats));
     }

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::caveat::{self, Caveat};
 use crate::conditions::{self, Conditions};
 use crate::figure::{self, Figure, Row};
+use crate::markdown::escaped;
 use crate::number;
 use crate::quantity::{DETAILS, QUANTITIES, Quantity};
 use crate::result::{Outcome, RunResult};
@@ -67,7 +68,8 @@ impl Table {
         }
         for (label, runs) in self.labels.iter().zip(&self.runs) {
             let Some(conditions) = &runs.conditions else { continue };
-            let _ = writeln!(text, "- {}: {conditions}", caveat::marked(label, &runs.caveats));
+            let line = format!("{}: {conditions}", caveat::marked(label, &runs.caveats));
+            let _ = writeln!(text, "- {}", escaped(&line));
             if runs.on_another_cluster > 0 {
                 let (other, all) = (runs.on_another_cluster, runs.all);
                 let _ =

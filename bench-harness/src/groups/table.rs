@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use super::findings::{GroupsResult, QUANTITIES};
 use crate::cost::CPU_SCOPE;
 use crate::figure::Figure;
+use crate::markdown::escaped;
 use crate::number;
 use crate::variant::name_of;
 
@@ -12,7 +13,7 @@ pub(super) fn markdown(findings: &GroupsResult) -> String {
     let mut text = format!(
         "## groups, {}: {}, {}\n\n| | | |\n|--|--|--:|",
         name_of(findings.load),
-        findings.target.title(),
+        escaped(&findings.target.title()),
         findings.text()
     );
     let mut row = |name: &str, unit: &str, value: &str| {
@@ -30,7 +31,7 @@ pub(super) fn markdown(findings: &GroupsResult) -> String {
         let _ = write!(text, "\n\n{CPU_SCOPE}");
     }
     if let Some(why) = &findings.why_incomplete {
-        let _ = write!(text, "\n\nIncomplete: {why}.");
+        let _ = write!(text, "\n\nIncomplete: {}.", escaped(why));
     }
-    format!("{text}\n\nConditions: {}.\n", findings.conditions())
+    format!("{text}\n\nConditions: {}.\n", escaped(&findings.conditions()))
 }

@@ -20,7 +20,7 @@ impl Entry {
 }
 
 pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Entry>, Problem> {
-    let lines: Vec<&str> = text.trim_start_matches('\u{feff}').lines().collect();
+    let lines: Vec<&str> = text.lines().collect();
     let mut entries: Vec<Entry> = Vec::new();
     let mut at = 0;
     while at < lines.len() {

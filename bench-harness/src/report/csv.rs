@@ -1,6 +1,8 @@
 //! The CSV report: one line per run, with units in the column names. Columns specific to `groups` runs follow
 //! those of ordinary runs.
 
+use security::text::is_formula;
+
 use super::Report;
 use super::groups::GroupsRun;
 use super::queue::QueueComparison;
@@ -60,13 +62,16 @@ pub(super) fn table(report: &Report) -> String {
             names.push(name);
         }
     }
-    let mut out = names.join(",") + "\n";
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    writer.write_record(&names).expect("writing to memory does not fail");
     for line in &lines {
         let cell = |name: &&str| line.iter().find(|(it, _)| it == name).map_or("", |(_, text)| text.as_str());
-        let cells: Vec<&str> = names.iter().map(cell).collect();
-        out += &(cells.join(",") + "\n");
+        // An apostrophe keeps a spreadsheet from evaluating the cell.
+        let inert = |text: &str| if is_formula(text) { format!("'{text}") } else { text.to_owned() };
+        writer.write_record(names.iter().map(cell).map(inert)).expect("every line has all columns");
     }
-    out
+    let bytes = writer.into_inner().expect("writing to memory does not fail");
+    String::from_utf8(bytes).expect("the cells are text")
 }
 
 fn of_run(run: &Run) -> Vec<Cell> {
@@ -82,14 +87,14 @@ fn of_run(run: &Run) -> Vec<Cell> {
 
 fn of_conditions(conditions: &Conditions, caveats: &[Caveat]) -> Vec<Cell> {
     vec![
-        (FIRST_TRAILING, quoted(&conditions.describe_keys())),
+        (FIRST_TRAILING, conditions.describe_keys()),
         ("partitioner", name_of(conditions.partitioner)),
         ("records_per_batch", figure(conditions.records_per_batch.as_ref().map(|it| it.median))),
         ("replicas", figure(conditions.replicas.map(f64::from))),
         ("brokers", figure(conditions.brokers.map(f64::from))),
-        ("fsync", quoted(conditions.fsync.as_deref().unwrap_or_default())),
+        ("fsync", conditions.fsync.clone().unwrap_or_default()),
         ("generators", conditions.generators.unwrap_or(1).to_string()),
-        ("caveats", quoted(&caveat::list(caveats))),
+        ("caveats", caveat::list(caveats)),
     ]
 }
 
@@ -125,7 +130,7 @@ fn of_queue(comparison: &QueueComparison) -> Vec<Vec<Cell>> {
             let mut cells = head(&Validity::Valid);
             let quantities = queue::findings::QUANTITIES.iter();
             cells.extend(quantities.map(|it| (it.column, figure((it.of)(run, &findings.load)))));
-            cells.push(("remarks", quoted(&run.remarks.join("; "))));
+            cells.push(("remarks", run.remarks.join("; ")));
             cells.extend(of_fixed_load(Some(findings.load.records_per_batch()), run.cluster));
             lines.push(cells);
         }
@@ -142,12 +147,12 @@ fn of_sweep(SweepChapter { machine, findings, .. }: &SweepChapter) -> Vec<Vec<Ce
             (Some(_), None) => "INVALID",
         };
         let mut cells = vec![
-            ("file", quoted(sample.file.as_deref().unwrap_or_default())),
-            ("machine", quoted(&machine.title())),
-            ("workload", quoted(&format!("{}, {}", findings.workload.name, name_of(sample.pace)))),
-            ("target", quoted(&sample.target)),
+            ("file", sample.file.clone().unwrap_or_default()),
+            ("machine", machine.title()),
+            ("workload", format!("{}, {}", findings.workload.name, name_of(sample.pace))),
+            ("target", sample.target.clone()),
             ("standing", validity.to_owned()),
-            ("why", quoted(sample.trouble.as_deref().unwrap_or_default())),
+            ("why", sample.trouble.clone().unwrap_or_default()),
             (findings.dimension.name(), sample.count.value().to_string()),
         ];
         cells.extend(METRICS.map(|(name, metric)| (name, figure(metric(sample)))));
@@ -198,26 +203,20 @@ type Source<'r> = (&'r str, i64, Option<&'r HostFacts>);
 fn head(source: Source<'_>, workload: &str, target: &TargetFacts, validity: &Validity) -> Vec<Cell> {
     let (file, began_ms, machine) = source;
     let (mark, why) = validity.warning().unwrap_or(("VALID", String::new()));
-    let text = |text: &Option<String>| quoted(text.as_deref().unwrap_or_default());
+    let text = |text: &Option<String>| text.clone().unwrap_or_default();
     vec![
-        ("file", quoted(file)),
+        ("file", file.to_owned()),
         ("began_ms", began_ms.to_string()),
-        ("machine", quoted(&machine.map(HostFacts::title).unwrap_or_default())),
-        ("workload", quoted(workload)),
-        ("target", quoted(target.name())),
+        ("machine", machine.map(HostFacts::title).unwrap_or_default()),
+        ("workload", workload.to_owned()),
+        ("target", target.name().to_owned()),
         ("version", text(&target.version)),
         ("fsync", text(&target.fsync)),
-        ("standing", quoted(mark)),
-        ("why", quoted(&why)),
+        ("standing", mark.to_owned()),
+        ("why", why),
     ]
 }
 
 fn figure(value: Option<f64>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
-}
-
-fn quoted(text: &str) -> String {
-    // A spreadsheet would interpret text with these prefixes as a formula.
-    let text = if text.starts_with(['=', '+', '-', '@']) { format!("'{text}") } else { text.to_owned() };
-    if text.contains([',', '"', '\n', '\r']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
 }

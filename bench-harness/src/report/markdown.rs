@@ -9,34 +9,35 @@ use super::sentences::{host_problems, machine_title, warnings};
 use super::table::{Table, markdown_notes};
 use super::{Report, overview, recovery, summary};
 use crate::cost::CPU_SCOPE;
+use crate::markdown::escaped;
 
 pub(super) fn page(report: &Report) -> String {
     let mut out = String::from("# millstream-bench\n\n");
     for warning in warnings(report) {
-        let _ = writeln!(out, "> **{warning}**\n");
+        let _ = writeln!(out, "> **{}**\n", escaped(&warning));
     }
     for line in &report.skipped {
-        let _ = writeln!(out, "- skipped: {line}");
+        let _ = writeln!(out, "- skipped: {}", escaped(line));
     }
     for machine in &report.machines {
-        let _ = writeln!(out, "## {}\n", machine_title(machine));
+        let _ = writeln!(out, "## {}\n", escaped(&machine_title(machine)));
         if let Some(overview) = overview::table(machine) {
             out.push_str(&overview.markdown());
             out.push_str(&markdown_notes(&overview::notes(machine)));
         }
         if let Some(facts) = &machine.facts {
             for (name, value) in facts.lines() {
-                let _ = writeln!(out, "- {name}: {value}");
+                let _ = writeln!(out, "- {name}: {}", escaped(&value));
             }
             for finding in host_problems(facts) {
-                let _ = writeln!(out, "- **{finding}**");
+                let _ = writeln!(out, "- **{}**", escaped(&finding));
             }
             out.push('\n');
         }
         for chapter in machine.chapters() {
-            let _ = writeln!(out, "### {}\n\n{}\n", chapter.title(), chapter.description());
+            out.push_str(&heading(chapter.title(), &chapter.description()));
             for warning in chapter.warnings() {
-                let _ = writeln!(out, "> {warning}\n");
+                let _ = writeln!(out, "> {}\n", escaped(&warning));
             }
             out.extend(chapter.tables().iter().map(|table| table.markdown()));
         }
@@ -57,14 +58,8 @@ pub(super) fn page(report: &Report) -> String {
 }
 
 fn format_section(section: &Section, machine: &Machine) -> String {
-    let mut out = String::new();
-    let Some(first) = section.runs.first() else { return out };
-    let _ = writeln!(
-        out,
-        "### {}\n\n{}\n",
-        first.result.workload.name,
-        describe_workload(&first.result.workload)
-    );
+    let Some(first) = section.runs.first() else { return String::new() };
+    let mut out = heading(&first.result.workload.name, &describe_workload(&first.result.workload));
     out.push_str(&markdown_notes(&section.conditions(&machine.targets)));
     for run in &section.runs {
         warn(run.warning(), &run.target(), &run.file, &mut out);
@@ -79,7 +74,7 @@ fn format_section(section: &Section, machine: &Machine) -> String {
 }
 
 fn format_groups_load(load: &GroupsLoad<'_>) -> String {
-    let mut out = format!("### {}\n\n{}\n\n", load.title(), load.description());
+    let mut out = heading(&load.title(), &load.description());
     for run in &load.runs {
         warn(run.validity.warning(), &run.target(), &run.file, &mut out);
     }
@@ -89,9 +84,13 @@ fn format_groups_load(load: &GroupsLoad<'_>) -> String {
     out + &load.comparison().markdown() + &load.all_runs().markdown()
 }
 
+fn heading(title: &str, description: &str) -> String {
+    format!("### {}\n\n{}\n\n", escaped(title), escaped(description))
+}
+
 /// Writes a run's mark and its reason, if it has one.
 fn warn(warning: Option<(&str, String)>, target: &str, file: &str, out: &mut String) {
     if let Some((mark, why)) = warning {
-        let _ = writeln!(out, "- **{mark}**: {target} ({file}): {why}");
+        let _ = writeln!(out, "- **{mark}**: {}", escaped(&format!("{target} ({file}): {why}")));
     }
 }

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use crate::markdown;
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Table {
     pub(super) caption: String,
@@ -70,15 +72,20 @@ impl Table {
     }
 
     pub(super) fn markdown(&self) -> String {
-        let mut out = format!("{}\n\n", self.caption);
+        self.markdown_with(markdown::escaped)
+    }
+
+    /// `format_cell` turns the contents of a cell into Markdown.
+    pub(super) fn markdown_with(&self, format_cell: fn(&str) -> String) -> String {
+        let mut out = format!("{}\n\n", markdown::escaped(&self.caption));
         let headings: Vec<String> =
-            self.columns.iter().map(|it| markdown_escaped(&it.heading_with_unit())).collect();
+            self.columns.iter().map(|it| markdown::escaped(&it.heading_with_unit())).collect();
         let _ = writeln!(out, "| {} |", headings.join(" | "));
         let rules: Vec<&str> =
             self.columns.iter().map(|it| if it.is_number { "--:" } else { "---" }).collect();
         let _ = writeln!(out, "| {} |", rules.join(" | "));
         for row in &self.rows {
-            let cells: Vec<String> = row.cells.iter().map(|cell| markdown_escaped(cell)).collect();
+            let cells: Vec<String> = row.cells.iter().map(|cell| format_cell(cell)).collect();
             let _ = writeln!(out, "| {} |", cells.join(" | "));
         }
         out.push('\n');
@@ -92,7 +99,7 @@ pub(super) fn html_notes(notes: &[String]) -> String {
 }
 
 pub(super) fn markdown_notes(notes: &[String]) -> String {
-    notes.iter().map(|note| markdown_escaped(note) + "\n\n").collect()
+    notes.iter().map(|note| markdown::escaped(note) + "\n\n").collect()
 }
 
 /// Escapes arbitrary text for HTML or SVG.
@@ -111,8 +118,4 @@ pub(super) fn escaped(text: &str) -> String {
         }
     }
     out
-}
-
-fn markdown_escaped(text: &str) -> String {
-    text.replace('|', "\\|").replace('<', "&lt;").replace('\n', " ")
 }

@@ -368,6 +368,21 @@ fn csv_has_one_line_a_run_and_units_in_its_names() {
 }
 
 #[test]
+fn markdown_shows_names_as_text() {
+    let mut results = rounds();
+    for result in &mut results {
+        result.workload.name = "orders <b>large\n# *x*".into();
+        result.target.name = format!("[new](build) {}", result.target.name);
+    }
+    results[0].outcome = Outcome::Invalid { why: "*x*".into() };
+    let text = markdown::page(&report(results));
+    for markup in ["<b>", "\n# *", "*x*", "[new](build)"] {
+        assert!(!text.contains(markup), "{markup}: {text}");
+    }
+    assert!(text.contains(r"### orders &lt;b>large # \*x\*") && text.contains(r"\[new\](build) a"), "{text}");
+}
+
+#[test]
 fn markdown_rows_have_equal_widths() {
     let mut results = rounds();
     results[0].target.name = "a|b".into();

@@ -64,7 +64,7 @@ impl Folder {
 
 pub(crate) fn read(directory: &Path) -> Result<Findings, Failure> {
     let path = directory.join(FINDINGS);
-    let text = fs::read_to_string(&path).map_err(|error| error.to_string());
+    let text = security::text::read(&path).map_err(|error| error.to_string());
     text.and_then(|text| Findings::parse(&text))
         .map_err(|why| Failure::usage(format!("{}: {why}", path.display())))
 }

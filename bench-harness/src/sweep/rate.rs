@@ -10,6 +10,7 @@ use super::search::{Search, why_missed};
 use crate::caveat::{self, Caveat};
 use crate::conditions::Conditions;
 use crate::failure::Failure;
+use crate::markdown::escaped;
 use crate::number::{self, seconds};
 use crate::result::{RunResult, TargetFacts};
 use crate::target::Target;
@@ -213,9 +214,9 @@ impl Curve {
     }
 
     fn markdown(&self) -> String {
-        let mut text = format!("## {}: {}\n\n", self.target.name, self.workload.name);
+        let mut text = format!("## {}: {}\n\n", escaped(&self.target.name), escaped(&self.workload.name));
         if let Some(warning) = self.target.build_warning() {
-            text += &format!("WARNING: {warning}\n\n");
+            text += &format!("WARNING: {}\n\n", escaped(&warning));
         }
         text += "| share of the peak | offered, records/s | acknowledged, records/s | p50 ms | p99 ms | \
              p99.9 ms | max ms | |\n";
@@ -227,17 +228,19 @@ impl Curve {
             let per_s = held.per_s.map_or_else(|| "none of the rates tried".to_owned(), rate);
             let _ = write!(text, "\np99 within {} ms: {per_s}", number::plain(held.limit_p99_ms));
             if let (Some(broken), Some(why)) = (held.broken_per_s, &held.broken_why) {
-                let _ = write!(text, "; at {}: {why}", rate(broken));
+                let _ = write!(text, "; at {}: {}", rate(broken), escaped(why));
             }
             text += ".\n";
         }
         if let Some(why) = &self.why_incomplete {
-            let _ = writeln!(text, "\nIncomplete: {why}.");
+            let _ = writeln!(text, "\nIncomplete: {}.", escaped(why));
         }
         text += "\n";
         for point in &self.points {
             let conditions = point.result.as_ref().map(Conditions::of);
-            text.extend(conditions.map(|it| format!("- At {}: {it}\n", describe(point.rate))));
+            text.extend(
+                conditions.map(|it| format!("- At {}: {}\n", describe(point.rate), escaped(&it.to_string()))),
+            );
         }
         text.extend(super::partitioner_warning(&self.workload).map(|warning| format!("\n{warning}\n")));
         text
@@ -263,7 +266,7 @@ impl Point {
             Some(trouble) => caveat::marked(trouble, &self.caveats),
             None => caveat::list(&self.caveats),
         };
-        format!("\n| {share} | {} | {remarks} |", cells.join(" | "))
+        format!("\n| {share} | {} | {} |", cells.join(" | "), escaped(&remarks))
     }
 }
 

@@ -4,7 +4,6 @@
 //! [`PLACEHOLDERS`].
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -116,7 +115,7 @@ impl TargetFile {
         let text = match shipped {
             Some((_, text)) => (*text).to_owned(),
             None if name_or_path.contains('/') || name_or_path.ends_with(".toml") => {
-                let text = fs::read_to_string(name_or_path);
+                let text = security::text::read(name_or_path);
                 text.map_err(|error| Failure::usage(format!("cannot read {name_or_path}: {error}")))?
             }
             None => {

@@ -142,8 +142,9 @@ impl Sources {
     fn of_this_machine() -> Self {
         let user_dir = std::env::var_os("HOME").map(PathBuf::from);
         let named = std::env::var("MAVEN_URL").ok().filter(|url| !url.is_empty());
-        let settings =
-            user_dir.as_ref().and_then(|user_dir| fs::read_to_string(user_dir.join(".m2/settings.xml")).ok());
+        let settings = user_dir
+            .as_ref()
+            .and_then(|user_dir| security::text::read(user_dir.join(".m2/settings.xml")).ok());
         let mirror = settings.as_deref().and_then(mirror);
         Self {
             local: user_dir.map(|user_dir| user_dir.join(".m2/repository")),

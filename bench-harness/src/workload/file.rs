@@ -1,6 +1,5 @@
 //! Loads workloads: built-in ones by name, and files by path.
 
-use std::fs;
 use std::path::Path;
 
 use toml::de::DeTable;
@@ -51,7 +50,7 @@ pub(crate) fn load(name_or_path: &str) -> Result<Workload, Failure> {
         )));
     }
     let unreadable = |error| Failure::usage(format!("{name_or_path}: {error}"));
-    parse(name_or_path, &fs::read_to_string(name_or_path).map_err(unreadable)?)
+    parse(name_or_path, &security::text::read(name_or_path).map_err(unreadable)?)
 }
 
 /// Parses and validates the text of a workload file.

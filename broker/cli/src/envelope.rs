@@ -117,8 +117,7 @@ impl ProducerRecord {
         if !line.trim_ascii_start().starts_with(b"{") {
             return Err("expected a JSON object on each line, as `consume -J` writes them".to_owned());
         }
-        let parsed: JsonRecord =
-            json::from_slice(line).map_err(|error| describe_parse_error(line, &error))?;
+        let parsed: JsonRecord = json::from_slice(line).map_err(|error| describe_parse_error(&error))?;
         let headers = parsed.headers.0.iter().map(|(name, value)| {
             let name = bytes(name, "headers").ok().flatten().ok_or("headers: a name is not a string")?;
             Ok((name, bytes(value, "headers")?))
@@ -141,10 +140,7 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Literal>
 }
 
 /// Describes a parse error with its column. The caller adds the line number.
-fn describe_parse_error(line: &[u8], error: &serde_json::Error) -> String {
-    if let Err(error) = std::str::from_utf8(line) {
-        return format!("byte {} is not valid UTF-8: save the input as UTF-8", error.valid_up_to() + 1);
-    }
+fn describe_parse_error(error: &serde_json::Error) -> String {
     if error.is_eof() {
         return "the JSON object does not end where the line does".to_owned();
     }
@@ -266,7 +262,5 @@ mod tests {
         fails("[", "expected a JSON object on each line");
         fails("{", "does not end where the line does");
         fails(r#"{"key":"a",}"#, "trailing comma at column 12");
-        let error = ProducerRecord::from_json(b"{\"key\":\"M\xfcller\"}").unwrap_err();
-        assert_eq!(error, "byte 10 is not valid UTF-8: save the input as UTF-8");
     }
 }

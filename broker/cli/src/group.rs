@@ -8,6 +8,7 @@ mod delete_offsets;
 mod describe;
 pub(crate) mod lag_figures;
 mod list;
+mod offsets_file;
 mod position;
 mod remove_members;
 mod reset_offsets;

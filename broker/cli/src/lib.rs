@@ -31,6 +31,7 @@ pub mod quota;
 pub mod schema;
 mod selection;
 mod subjects;
+mod text_file;
 pub mod time;
 pub mod token;
 pub mod top;

@@ -137,7 +137,7 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         arguments.brokers.refuse_flagged(name, &[], "use --partitioner or --partition instead")?;
     }
     // Order: opening the sender may create the topic, which a missing file or schema must not do.
-    let mut inputs = Input::all(&arguments.files, arguments.whole_file)?;
+    let mut inputs = Input::all(&arguments.files, arguments.whole_file, arguments.json)?;
     let mut client = arguments.brokers.connect()?;
     format.encoders = arguments.schemas.encoders(&mut client, topic)?;
     let settings = ProducerSettings {

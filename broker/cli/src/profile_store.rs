@@ -49,9 +49,9 @@ impl ProfileStore {
 
     pub(crate) fn read(&self, name: &str) -> Result<ClientProperties, String> {
         let path = self.path_of(name)?;
-        let bytes = fs::read(&path).map_err(|error| failed_on_profile("read", &path, &error))?;
+        let text = json::text::read(&path).map_err(|error| failed_on_profile("read", &path, &error))?;
         // The parser's own message may quote a secret.
-        let file: ProfileFile = json::from_slice(&bytes).map_err(|error| {
+        let file: ProfileFile = json::from_str(&text).map_err(|error| {
             format!("{}:{}: the file is not a valid profile; create it again", path.display(), error.line())
         })?;
         if file.version != FORMAT_VERSION {
@@ -77,7 +77,7 @@ impl ProfileStore {
 
     pub(crate) fn current(&self) -> Result<Option<String>, String> {
         let path = self.current_path();
-        match fs::read_to_string(&path) {
+        match json::text::read(&path) {
             Ok(text) => Ok(Some(text.trim().to_owned()).filter(|name| !name.is_empty())),
             // The file is missing or in another user's directory, as under `sudo -u`.
             Err(_) if !path.exists() => Ok(None),

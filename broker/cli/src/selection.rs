@@ -10,6 +10,7 @@ use protocol::node::IDS_PER_BROKER;
 use regex::bytes::RegexBuilder;
 
 use crate::failure::Failure;
+use crate::text_file;
 
 /// Topics by name or by pattern.
 #[derive(clap::Args)]
@@ -174,14 +175,9 @@ pub(crate) fn distinct<'n>(names: impl Iterator<Item = &'n String>) -> Vec<Strin
 }
 
 /// Reads a text file that lists partitions. `-` is standard input.
-#[allow(clippy::disallowed_methods, reason = "commands run without a reactor")]
 pub(crate) fn read_file(path: &Path) -> Result<String, Failure> {
-    let text = match path.to_str() {
-        Some("-") => std::io::read_to_string(std::io::stdin()),
-        _ => std::fs::read_to_string(path),
-    };
-    let text = text.map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    text_file::read(path, text_file::LIST_BYTES_MAX)
+        .map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))
 }
 
 #[cfg(test)]

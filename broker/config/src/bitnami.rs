@@ -235,8 +235,8 @@ impl Additions {
         if external.is_offline {
             return Some(PLACEHOLDER.to_owned());
         }
-        match (external.read)(Path::new(path)) {
-            Ok(bytes) => Some(String::from_utf8_lossy(&bytes).trim_end_matches('\n').to_owned()),
+        match external.read_text(Path::new(path)) {
+            Ok(text) => Some(text.trim_end_matches('\n').to_owned()),
             Err(why) => {
                 self.fail(variable, format!("cannot read {path}: {why}"));
                 None

@@ -3,8 +3,8 @@
 //! In TOML a dotted name creates nested tables. They are flattened again, so that `log.segment.bytes = 5`,
 //! `[log.segment]` with `bytes = 5`, and `"log.segment.bytes" = 5` are equivalent.
 
-use security::properties::encoding::{Decoded, decode, latin_1};
-use security::properties::{self, BAD_ESCAPE, Position, Property};
+use security::properties::{self, BAD_ESCAPE, Property, latin_1};
+use security::text::{self, InvalidText, Position};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -43,10 +43,11 @@ const CORE: &str = "core";
 
 /// Parses a file. The format is determined by the extension, or else by the content.
 pub(crate) fn read(path: &str, bytes: &[u8]) -> Result<File, Vec<Problem>> {
-    let (text, is_unicode) = match decode(bytes) {
-        Decoded::Unicode(text) => (text, true),
-        Decoded::Latin1(text) => (text, false),
+    let invalid = |InvalidText { encoding, at: Position { line, column } }| {
+        let origin = Origin::File { path: path.to_owned(), line, column };
+        vec![Problem { origin, message: format!("the file is not valid {encoding}: save it as UTF-8") }]
     };
+    let text = properties::decode(bytes).map_err(invalid)?;
     let is_named = |extension: &str| path.to_ascii_lowercase().ends_with(extension);
     if is_named(".properties") {
         return read_properties(path, &text);
@@ -57,13 +58,8 @@ pub(crate) fn read(path: &str, bytes: &[u8]) -> Result<File, Vec<Problem>> {
             problems.iter_mut().for_each(|problem| problem.message.push_str(PROPERTIES_HINT));
             Err(problems)
         }
-        _ if !is_unicode => {
-            let valid = std::str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len);
-            let before = String::from_utf8_lossy(&bytes[..valid]);
-            let origin = TomlSource { path, text: &before }.origin(before.len());
-            Err(vec![Problem { origin, message: "the file is not valid UTF-8: save it as UTF-8".to_owned() }])
-        }
-        read => read,
+        // TOML cannot be ISO-8859-1.
+        read => text::decode(bytes).map_err(invalid).and(read),
     }
 }
 

@@ -112,8 +112,8 @@ pub(crate) fn entries(external: &ExternalSources<'_>, problems: &mut Vec<Problem
         } else if lookup(CREDENTIALS).is_some() && external.is_offline {
             // The file is on another machine.
         } else if let Some(name) = lookup(CREDENTIALS) {
-            match (external.read)(Path::new(&path)) {
-                Ok(bytes) => from_files.push(entry(name, String::from_utf8_lossy(&bytes).into_owned())),
+            match external.read_text(Path::new(&path)) {
+                Ok(password) => from_files.push(entry(name, password)),
                 Err(_) if text.is_empty() => {}
                 // Do not print the file name, because some users put the password itself in this variable.
                 Err(why) => fail(format!("failed to read the file that it names in {SECRETS}: {why}")),

@@ -32,6 +32,12 @@ pub(crate) struct ExternalSources<'a> {
     pub is_offline: bool,
 }
 
+impl ExternalSources<'_> {
+    pub(crate) fn read_text(&self, path: &Path) -> Result<String, String> {
+        security::text::decode(&(self.read)(path)?).map_err(|error| error.to_string())
+    }
+}
+
 #[derive(Clone, Debug)]
 struct Provider {
     kind: Kind,
@@ -286,7 +292,7 @@ impl Provider {
                 return Err("the key must be a file name, not a path".to_owned());
             }
             let bytes = self.read(&Path::new(path).join(key), external)?;
-            return String::from_utf8(bytes).map_err(|_| "the file is not valid UTF-8".to_owned());
+            return security::text::decode(&bytes).map_err(|error| error.to_string());
         }
         let bytes = self.read(Path::new(path), external)?;
         let mut entries = security::client_properties::read(path, &bytes)?;

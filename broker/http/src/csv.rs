@@ -1,15 +1,22 @@
 //! Converts the rows of a JSON response to CSV (RFC 4180), with the columns in the order of the fields.
 //! Scripts read columns by position, so a new field goes last.
+//!
+//! Text that a spreadsheet would evaluate gets a leading apostrophe. A last column then names the changed cells,
+//! which could not otherwise be told from text that starts with one.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use csv::{Terminator, WriterBuilder};
 use json::Literal;
+use json::text::is_formula;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use crate::error::ApiError;
+
+const ESCAPED_COLUMNS: &str = "escaped_columns";
 
 /// The fields of an object in their original order, which `serde_json::Map` does not keep.
 struct Row(Vec<(String, Value)>);
@@ -28,50 +35,48 @@ pub(crate) fn from_json(
     declared_columns: &dyn Fn() -> Vec<String>,
 ) -> Result<Vec<u8>, ApiError> {
     let mut response: BTreeMap<String, Field> = json::from_slice(json).unwrap_or_default();
-    let Some(Field::Rows(rows)) = response.remove(rows) else {
+    let Some(Field::Rows(mut rows)) = response.remove(rows) else {
         return Err(ApiError::bad_request("the route has no CSV"));
     };
-    let mut columns: Vec<&str> = Vec::new();
+    let mut columns = if rows.is_empty() { declared_columns() } else { Vec::new() };
+    rows.iter_mut().for_each(Row::escape_formulas);
     for (name, _) in rows.iter().flat_map(|row| &row.0) {
-        if !columns.contains(&name.as_str()) {
-            columns.push(name);
+        if !columns.contains(name) {
+            columns.push(name.clone());
         }
     }
-    let header = if rows.is_empty() { declared_columns().join(",") } else { columns.join(",") };
-    let mut csv = format!("{header}\r\n");
-    for Row(fields) in &rows {
-        let value = |column: &&str| fields.iter().find(|(name, _)| name == column).map(|(_, it)| cell(it));
-        csv += &columns.iter().map(|it| value(it).unwrap_or_default()).collect::<Vec<_>>().join(",");
-        csv += "\r\n";
+    columns.sort_by_key(|name| name == ESCAPED_COLUMNS);
+    let mut writer = WriterBuilder::new().terminator(Terminator::CRLF).from_writer(Vec::new());
+    writer.write_record(&columns).expect("writing to memory does not fail");
+    for row in &rows {
+        writer.write_record(columns.iter().map(|it| row.cell(it))).expect("every row has all columns");
     }
-    Ok(csv.into_bytes())
+    Ok(writer.into_inner().expect("writing to memory does not fail"))
 }
 
-fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::Bool(_) | Value::Number(_) => value.to_string(),
-        Value::String(text) => quote(text),
-        Value::Array(_) | Value::Object(_) => quote(&value.to_string()),
+impl Row {
+    fn escape_formulas(&mut self) {
+        let mut escaped = Vec::new();
+        for (name, value) in &mut self.0 {
+            if let Value::String(text) = value
+                && is_formula(text)
+            {
+                text.insert(0, '\'');
+                escaped.push(name.clone());
+            }
+        }
+        if !escaped.is_empty() {
+            self.0.push((ESCAPED_COLUMNS.to_owned(), escaped.join(" ").into()));
+        }
     }
-}
 
-/// Spreadsheets evaluate a cell that starts like a formula even if it is quoted, unless an apostrophe comes
-/// first.
-fn quote(text: &str) -> String {
-    let is_formula = text.starts_with(['\t', '\r', '\n'])
-        || text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-    format!(
-        "\"{}{}\"",
-        if is_formula && !is_negative_number(text) { "'" } else { "" },
-        text.replace('"', "\"\"")
-    )
-}
-
-fn is_negative_number(text: &str) -> bool {
-    let has_digit_first =
-        text.strip_prefix('-').is_some_and(|it| it.starts_with(|it: char| it.is_ascii_digit()));
-    has_digit_first && text.parse::<f64>().is_ok()
+    fn cell(&self, column: &str) -> String {
+        match self.0.iter().find(|(name, _)| name == column) {
+            None | Some((_, Value::Null)) => String::new(),
+            Some((_, Value::String(text))) => text.clone(),
+            Some((_, value)) => value.to_string(),
+        }
+    }
 }
 
 impl<'de> Deserialize<'de> for Row {
@@ -105,22 +110,12 @@ mod tests {
             {"name": "=1+1", "lag": -1, "isr": [1, 2]},
             {"name": "a\"b,\nc", "lag": null, "isr": []},
             {"name": " @x", "extra": true}]}"#;
-        let expected = "name,lag,isr,extra\r\n\"'=1+1\",-1,\"[1,2]\",\r\n\"a\"\"b,\nc\",,\"[]\",\r\n\
-                        \"' @x\",,,true\r\n";
+        let expected = "name,lag,isr,extra,escaped_columns\r\n'=1+1,-1,\"[1,2]\",,name\r\n\
+                        \"a\"\"b,\nc\",,[],,\r\n' @x,,,true,name\r\n";
         assert_eq!(
             String::from_utf8(from_json(json.as_bytes(), "items", &Vec::new).unwrap()).unwrap(),
             expected
         );
         assert_eq!(from_json(json.as_bytes(), "total", &Vec::new).unwrap_err().code, "bad_request");
-    }
-
-    #[test]
-    fn numbers_are_not_taken_for_formulas() {
-        for text in ["-12.5", "-1", "-1.5e-3"] {
-            assert_eq!(quote(text), format!("\"{text}\""));
-        }
-        for text in ["-1+1", "-", "-inf", "-A1", "+49123", " -1", "-1\n=2"] {
-            assert_eq!(quote(text), format!("\"'{text}\""));
-        }
     }
 }

@@ -177,7 +177,7 @@ impl Provider {
         let SingleSignOn { issuer, token_issuer, https, .. } = &self.settings;
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let document = web::read(&url, https, TIMEOUT)?;
-        Metadata::parse(&document, issuer, token_issuer).map_err(|why| format!("{url}: {why}"))
+        Metadata::parse(document.as_bytes(), issuer, token_issuer).map_err(|why| format!("{url}: {why}"))
     }
 
     /// Adds the console's credentials to `form`.

@@ -1,4 +1,5 @@
-//! Parses JSON with a bound on its depth.
+//! Parses JSON with a bound on its depth. Like JSON, [`text`] and [`properties`] are read by crates that must
+//! not depend on each other.
 //!
 //! `serde_json` stops at 128 levels. But when it reads a `serde_json::Value`, it takes the string under a
 //! reserved key for another document, and parses that in the object's place, with 128 more levels. Repeated,
@@ -10,8 +11,10 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this crate guards the parser")]
 
 mod literal;
+pub mod properties;
 mod reserved_key;
 pub mod testing;
+pub mod text;
 
 use serde::de::{Deserialize, DeserializeOwned};
 use serde_json::de::StrRead;

@@ -9,10 +9,11 @@ pub mod jaas;
 pub mod java_options;
 #[doc(hidden)]
 pub mod parsers;
-pub mod properties;
 pub mod sasl;
 mod secret;
 pub mod tls;
 pub mod web;
 
+// The configuration and the harness read their files with these too.
+pub use json::{properties, text};
 pub use secret::Secret;

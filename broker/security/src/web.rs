@@ -20,14 +20,14 @@ const BYTES_MAX: u64 = 1 << 20;
 const REASON_CHARS_MAX: usize = 500;
 
 /// Reads a `file:`, `http:` or `https:` URL. If `https` has no trust store, the system's is used.
-pub fn read(url: &str, https: &SslSettings, timeout: Duration) -> Result<Vec<u8>, String> {
+pub fn read(url: &str, https: &SslSettings, timeout: Duration) -> Result<String, String> {
     if let Some(path) = url.strip_prefix("file:") {
         // Accept `file:///path`, whose host part is empty.
         let path = path.strip_prefix("//").unwrap_or(path);
-        return std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"));
+        return json::text::read(path).map_err(|error| format!("cannot read {path}: {error}"));
     }
     let response = agent(url, https, timeout).get(url).call();
-    body(url, response)
+    json::text::decode(&body(url, response)?).map_err(|error| format!("{}: {error}", without_secrets(url)))
 }
 
 /// Opens the stores that reading `url` needs, without connecting.

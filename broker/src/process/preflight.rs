@@ -158,7 +158,7 @@ fn check_other_files(config: &Config, warnings: &mut Vec<String>) {
             continue;
         };
         let content = web::read(&oauth.jwks_url, &oauth.https, Duration::ZERO);
-        if let Err(why) = content.and_then(|content| Jwks::parse(&content)?.check_usable()) {
+        if let Err(why) = content.and_then(|content| Jwks::parse(content.as_bytes())?.check_usable()) {
             warnings.push(format!("listener {listener} rejects every token until its JWKS is usable: {why}"));
         }
     }

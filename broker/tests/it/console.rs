@@ -185,7 +185,11 @@ fn users_acls_and_quotas_are_created_listed_and_deleted() {
     assert!(server.stdout_of(&["user", "list"], "").contains(name));
     let csv = http.get("/v1/users?format=csv");
     assert_eq!(csv.header("content-disposition"), Some("attachment; filename=\"users.csv\""));
-    assert!(csv.text().starts_with(&format!("name,mechanisms\r\n\"'{name}\",")), "{}", csv.text());
+    assert!(
+        csv.text().starts_with(&format!("name,mechanisms,escaped_columns\r\n'{name},")),
+        "{}",
+        csv.text()
+    );
     http.delete(&format!("/v1/users?name={}", escape(name))).json();
     listed("/v1/users", 0);
 

@@ -61,6 +61,7 @@ mod status_outputs;
 mod stored_data;
 mod systemd;
 mod telemetry;
+mod text_files;
 mod tier_restore;
 mod tiered_reads;
 mod tls;

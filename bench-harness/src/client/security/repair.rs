@@ -1,12 +1,9 @@
 //! Repairs the mistakes in a client's file that Java refuses, and that released versions of the harness accepted.
 
-use std::fs;
-
 use security::client_settings::ClientProperties;
-use security::properties::encoding::{Decoded, decode};
 
 pub(super) fn properties(bytes: &[u8]) -> Result<ClientProperties, String> {
-    let (Decoded::Unicode(text) | Decoded::Latin1(text)) = decode(bytes);
+    let text = security::properties::decode(bytes).map_err(|error| error.to_string())?;
     let mut properties = ClientProperties::parse_file(repair_lines(&text).as_bytes())?;
     let mut changes = Vec::new();
     if let Some(jaas) = properties.get("sasl.jaas.config") {
@@ -15,7 +12,7 @@ pub(super) fn properties(bytes: &[u8]) -> Result<ClientProperties, String> {
         changes.push(format!("sasl.jaas.config={jaas}"));
     }
     // Under librdkafka's name, the sections of a PEM file that are commented out are skipped.
-    let pem = properties.get("ssl.truststore.location").filter(|path| fs::read_to_string(path).is_ok());
+    let pem = properties.get("ssl.truststore.location").filter(|path| security::text::read(path).is_ok());
     changes.extend(pem.map(|path| format!("ssl.ca.location={path}")));
     properties.overlay(ClientProperties::parse_flags(&changes)?);
     Ok(properties)

@@ -1,6 +1,5 @@
 //! The SASL settings, and the exchange that authenticates a connection.
 
-use std::fs;
 use std::num::NonZeroU32;
 use std::sync::{Mutex, PoisonError};
 
@@ -107,7 +106,7 @@ fn token_file(properties: &ClientProperties) -> Result<String, String> {
 }
 
 fn read_token(path: &str) -> Result<String, String> {
-    let text = fs::read_to_string(path).map_err(|error| format!("cannot read {TOKEN_URL}: {error}"))?;
+    let text = security::text::read(path).map_err(|error| format!("cannot read {TOKEN_URL}: {error}"))?;
     Ok(text.trim().to_owned())
 }
 

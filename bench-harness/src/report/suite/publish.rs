@@ -114,7 +114,7 @@ fn read(results: &Path) -> Result<Published, Failure> {
 }
 
 fn read_pause_s(path: &Path) -> Result<f64, Failure> {
-    let text = fs::read_to_string(path).map_err(|error| invalid(path, &error.to_string()))?;
+    let text = security::text::read(path).map_err(|error| invalid(path, &error.to_string()))?;
     let run: RunResult = serde_json::from_str(&text).map_err(|error| invalid(path, &error.to_string()))?;
     // A late generator can only lengthen the pause.
     let traffic = run.traffic.filter(|_| run.outcome == Outcome::Valid || run.generator.is_only_late);
@@ -126,7 +126,7 @@ fn invalid(path: &Path, why: &str) -> Failure {
 }
 
 fn with_blocks(path: PathBuf, blocks: &[(&str, String)]) -> Result<(PathBuf, String), Failure> {
-    let mut page = fs::read_to_string(&path).map_err(|error| invalid(&path, &error.to_string()))?;
+    let mut page = security::text::read(&path).map_err(|error| invalid(&path, &error.to_string()))?;
     for (name, block) in blocks {
         let (begin, end) = (format!("<!-- {name}:begin -->\n"), format!("<!-- {name}:end -->"));
         let parts =

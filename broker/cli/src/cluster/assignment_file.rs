@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::path::Path;
 
 use client::admin::cluster::TopicPartition;
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::format_partition;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::text_file;
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct AssignmentFile {
@@ -42,9 +43,9 @@ impl AssignmentFile {
     /// Reads and validates a file, or standard input for `-`. The partitions are sorted.
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let name = if path == Path::new("-") { "standard input".into() } else { path.to_string_lossy() };
-        let bytes =
-            read_bytes(path).map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
-        Self::parse(&bytes).map_err(|why| Failure::usage(format!("{name}: {why}")).hint(EXPECTED))
+        let text = text_file::read(path, text_file::LIST_BYTES_MAX)
+            .map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
+        Self::parse(&text).map_err(|why| Failure::usage(format!("{name}: {why}")).hint(EXPECTED))
     }
 
     /// It may be a misspelled `log_dirs`.
@@ -52,8 +53,8 @@ impl AssignmentFile {
         self.partitions.iter().flat_map(|it| it.unknown.keys()).chain(self.unknown.keys()).next()
     }
 
-    fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let mut file: Self = json::from_str(&decode(bytes)?).map_err(|error| error.to_string())?;
+    fn parse(text: &str) -> Result<Self, String> {
+        let mut file: Self = json::from_str(text).map_err(|error| error.to_string())?;
         if let Some(version) = file.version.filter(|version| *version != VERSION) {
             return Err(format!("version {version} is not supported"));
         }
@@ -137,36 +138,12 @@ impl Entry {
     }
 }
 
-fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
-    let input: Box<dyn Read> =
-        if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
-    let mut bytes = Vec::new();
-    if input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20)));
-    }
-    Ok(bytes)
-}
-
-/// Windows editors start a file with a byte order mark, and PowerShell redirects output as UTF-16.
-fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16(&units).map_err(|error| error.to_string())
-    };
-    match bytes {
-        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => String::from_utf8(text.to_vec()).map_err(|it| it.to_string()),
-    }
-}
-
 fn write_failure(path: &Path, error: &io::Error) -> Failure {
     Failure::failed(format!("cannot write {}: {error}; nothing was changed", path.display()))
 }
 
 const VERSION: u32 = 1;
 const ANY: &str = "any";
-const FILE_BYTES_MAX: u64 = 256 << 20;
 const EXPECTED: &str =
     r#"use the form {"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2]}]}"#;
 
@@ -182,16 +159,11 @@ mod tests {
     );
 
     #[test]
-    fn every_encoding_of_a_file_is_read_and_written_as_kafka_does() {
-        let marked = format!("\u{feff}{}", KAFKA.replace('\n', "\r\n"));
-        let little_endian = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let big_endian = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        for bytes in [KAFKA.as_bytes().to_vec(), marked.into_bytes(), little_endian, big_endian] {
-            let entry = &AssignmentFile::parse(&bytes).unwrap().partitions[0];
-            assert_eq!(entry.log_dirs(), BTreeMap::from([(1, "/d".to_owned())]));
-            let written = Entry::new(entry.topic_partition(), &entry.replicas, &entry.log_dirs());
-            assert_eq!(AssignmentFile::new(vec![written]).to_line(), KAFKA);
-        }
+    fn a_file_is_read_and_written_as_kafka_does() {
+        let entry = &AssignmentFile::parse(KAFKA).unwrap().partitions[0];
+        assert_eq!(entry.log_dirs(), BTreeMap::from([(1, "/d".to_owned())]));
+        let written = Entry::new(entry.topic_partition(), &entry.replicas, &entry.log_dirs());
+        assert_eq!(AssignmentFile::new(vec![written]).to_line(), KAFKA);
     }
 
     #[test]
@@ -199,7 +171,7 @@ mod tests {
         let entry = |rest: &str| format!(r#"{{"topic":"a","partition":0,{rest}}}"#);
         let file = |entries: &str| format!(r#"{{"partitions":[{entries}]}}"#);
         let (one, other) = (entry(r#""replicas":[1]"#), r#"{"topic":"b","partition":0,"replicas":[1]}"#);
-        assert!(AssignmentFile::parse(file(&one).as_bytes()).is_ok());
+        assert!(AssignmentFile::parse(&file(&one)).is_ok());
         for (text, why) in [
             (file(&format!("{one},{other},{one}")), "a:0 is listed twice"),
             (file(&entry(r#""replicas":[1,2,1]"#)), "a:0 lists broker 1 twice"),
@@ -212,7 +184,7 @@ mod tests {
             (r#"{"version":2,"partitions":[]}"#.to_owned(), "version 2"),
             (r#"{"version":1,"topics":[{"topic":"a"}]}"#.to_owned(), "it lists topics"),
         ] {
-            let error = AssignmentFile::parse(text.as_bytes()).unwrap_err();
+            let error = AssignmentFile::parse(&text).unwrap_err();
             assert!(error.contains(why), "{text}: {error}");
         }
     }

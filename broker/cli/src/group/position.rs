@@ -1,6 +1,5 @@
 //! The options with which `group reset-offsets` specifies the new offsets.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use client::admin::position::Position;
 use client::time::is_compact_date;
 use cluster::units::parse_duration;
 
+use super::offsets_file::{self, OffsetsByGroup};
 use crate::failure::Failure;
 use crate::selection::read_file;
 use crate::time::{now_ms, past_time};
@@ -48,8 +48,6 @@ pub(super) struct Target {
     #[arg(long, value_name = "GROUP")]
     to_group: Option<String>,
 }
-
-pub(super) type OffsetsByGroup = BTreeMap<String, CommittedOffsets>;
 
 impl Target {
     /// Returns the offsets of `--from-file` by group: those of `group`, or of all groups for `None`.
@@ -126,46 +124,8 @@ fn duration(text: &str) -> Result<Duration, String> {
 }
 
 fn read_offsets(path: &Path, group: Option<&str>) -> Result<OffsetsByGroup, Failure> {
-    parse_offsets(&read_file(path)?, group)
+    offsets_file::parse(&read_file(path)?, group)
         .map_err(|why| Failure::usage(format!("{}: {why}", path.display())))
-}
-
-/// Kafka: an export of several groups starts each line with the group.
-fn parse_offsets(text: &str, wanted: Option<&str>) -> Result<OffsetsByGroup, String> {
-    let columns = if wanted.is_some() { "TOPIC,PARTITION,OFFSET" } else { "GROUP,TOPIC,PARTITION,OFFSET" };
-    let mut groups = OffsetsByGroup::new();
-    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
-        let invalid = || format!("line {number}: expected {columns}");
-        let fields: Vec<&str> = line.rsplitn(4, ',').map(|field| field.trim().trim_matches('"')).collect();
-        let (offset, index, topic, group) = match (fields.as_slice(), wanted) {
-            (&[_, _, _, group], Some(wanted)) if group != wanted => continue,
-            (&[offset, index, topic], Some(group)) | (&[offset, index, topic, group], _) => {
-                (offset, index, topic, group)
-            }
-            _ => return Err(invalid()),
-        };
-        let (Ok(index), Ok(offset @ 0..)) = (index.parse::<i32>(), offset.parse::<i64>()) else {
-            return Err(invalid());
-        };
-        let offsets = groups.entry(group.to_owned()).or_default();
-        if offsets.entry(topic.to_owned()).or_default().insert(index, offset).is_some() {
-            return Err(format!("line {number}: {topic} [{index}] is listed twice"));
-        }
-    }
-    if groups.is_empty() {
-        let whose = wanted.map_or_else(String::new, |group| format!(" for group {group}"));
-        return Err(format!("no offset is listed{whose}"));
-    }
-    Ok(groups)
-}
-
-/// Returns the group's field in an export of several groups, unless it could not be read back.
-pub(super) fn export_field(group: &str) -> Option<String> {
-    if group.contains(|it: char| it.is_control() || it == '"') {
-        return None;
-    }
-    let needs_quotes = group.contains(',') || group.trim() != group;
-    Some(if needs_quotes { format!("\"{group}\"") } else { group.to_owned() })
 }
 
 #[cfg(test)]
@@ -201,18 +161,5 @@ mod tests {
         for text in ["P1M", "10", "P", "PT"] {
             assert!(duration(text).is_err(), "{text}");
         }
-    }
-
-    #[test]
-    fn offset_files_have_the_format_of_kafka_exports() {
-        let parsed = |text| parse_offsets(text, Some("g")).map(|groups| format!("{:?}", groups["g"]));
-        assert_eq!(parsed("a,0,5\r\n\n\"b\",1,6\n"), Ok(r#"{"a": {0: 5}, "b": {1: 6}}"#.to_owned()));
-        assert_eq!(parsed("g,a,0,5\nh,a,0,9\n"), Ok(r#"{"a": {0: 5}}"#.to_owned()));
-        for text in ["", "a,0", "a,0,-1", "a,x,1", "a,0,1\na,0,2", "h,a,0,9"] {
-            assert!(parsed(text).is_err(), "{text}");
-        }
-        let line = format!("{},a,0,5", export_field(" g,h").unwrap());
-        assert_eq!(parse_offsets(&line, None).unwrap()[" g,h"]["a"][&0], 5);
-        assert!(parse_offsets("a,0,5", None).is_err() && export_field("g\nh").is_none());
     }
 }

@@ -14,12 +14,14 @@ use client::omissions::OmissionReason;
 use protocol::error_code::ErrorCode;
 use serde::Serialize;
 
-use super::position::{Target, export_field};
+use super::offsets_file;
+use super::position::Target;
 use super::{OFFSETS_TOPIC, format_partition, no_such_group, nothing_committed};
 use crate::brokers::Brokers;
 use crate::completeness::Completeness;
 use crate::failure::{Failure, report_all};
 use crate::output::{JSON_VERSION, Output, Table, cell, count, format_time, remark};
+use crate::printable::printable;
 use crate::selection::{PartitionSelection, partitions_of};
 use crate::time::now_ms;
 
@@ -245,10 +247,6 @@ fn prepare(
     group: &str,
     position: &Position,
 ) -> Result<Reset, Failure> {
-    if arguments.export && arguments.groups.all_groups && export_field(group).is_none() {
-        let failure = Failure::failed(format!("the name of group {group} cannot be written to the export"));
-        return Err(failure.hint("export this group by itself"));
-    }
     let described = client.retry(|client| client.group(group))?;
     let kind = match (described.as_ref().map(|it| it.kind), arguments.share) {
         (Some(SHARE), _) | (None, true) => OffsetKind::Share,
@@ -265,6 +263,9 @@ fn prepare(
         before = required(client, group, before)?;
     }
     let after = plan(client, arguments, group, position, &before)?;
+    if arguments.export {
+        check_exportable(arguments.groups.all_groups.then_some(group), &after)?;
+    }
     match described {
         None if before.is_empty() => {
             let which = if arguments.share { "a share group" } else { "a consumer group" };
@@ -280,6 +281,19 @@ fn prepare(
         partitions.extend(rows(client, &topic, before.get(&topic), offsets)?);
     }
     Ok(Reset { group: group.to_owned(), kind, executed: false, time_ms: position.time_ms(), partitions })
+}
+
+/// `group` is `None` if the export does not name it.
+fn check_exportable(group: Option<&str>, offsets: &CommittedOffsets) -> Result<(), Failure> {
+    let check = |what: &str, name: &str, hint: &str| match offsets_file::unexportable(name) {
+        Some(why) => {
+            let text = format!("the name of {what} {} cannot be exported: {why}", printable(name));
+            Err(Failure::failed(text).hint(hint))
+        }
+        None => Ok(()),
+    };
+    group.map_or(Ok(()), |group| check("group", group, "export this group by itself"))?;
+    offsets.keys().try_for_each(|topic| check("topic", topic, "use --json, or select others with --topic"))
 }
 
 /// Omits the partitions from which a share group has not fetched yet. They have no offset to keep, shift or
@@ -447,8 +461,8 @@ fn print(arguments: &Arguments, resets: &[Reset], completeness: &Completeness) -
         }
     } else if arguments.export {
         for (group, row) in rows {
-            let prefix = export_field(group).filter(|_| is_all).map_or_else(String::new, |it| it + ",");
-            output.line(&format!("{prefix}{},{},{}", row.topic, row.index, row.after))?;
+            let group = is_all.then_some(group.as_str());
+            output.bytes(&offsets_file::line(group, &row.topic, row.index, row.after))?;
         }
     } else {
         let first = usize::from(!is_all);

@@ -1,12 +1,14 @@
 //! Reads lines from standard input or files, without blocking for longer than the caller allows.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read plain files")]
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use json::text::{BYTE_ORDER_MARK, Decoder, InvalidText};
 use rustix::event::PollFlags;
 
 use crate::failure::Failure;
@@ -15,11 +17,16 @@ use crate::interrupt::becomes_ready;
 const READ_BYTES: usize = 256 << 10;
 /// No broker accepts a larger record, and such input is probably not text.
 const LINE_BYTES_MAX: usize = 256 << 20;
-const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 pub(super) struct Input {
     name: String,
     reader: BufReader<File>,
+    /// `None` if the input is bytes rather than text.
+    decoder: Option<Decoder>,
+    /// What has been read and decoded, and follows `line`.
+    unread: VecDeque<u8>,
+    /// Follows `unread`, so that the lines before it are returned.
+    invalid: Option<InvalidText>,
     line: Vec<u8>,
     /// Whether all of the input is one line, with every byte as it is.
     is_whole: bool,
@@ -34,7 +41,7 @@ pub(super) struct Input {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next<'a> {
-    /// A line without its LF or CRLF ending, which the last line may lack, and without a byte-order mark.
+    /// A line without its LF or CRLF ending, which the last line may lack, and without a byte order mark.
     Line(&'a [u8]),
     /// No complete line has arrived yet.
     Pending,
@@ -43,10 +50,12 @@ pub(super) enum Next<'a> {
 
 impl Input {
     /// Opens all files before anything is sent. `-` is standard input, which is also the default.
-    pub(super) fn all(files: &[PathBuf], is_whole: bool) -> Result<Vec<Self>, Failure> {
+    pub(super) fn all(files: &[PathBuf], is_whole: bool, is_text: bool) -> Result<Vec<Self>, Failure> {
         let stdin = files.is_empty().then_some(Path::new("-"));
         let paths = files.iter().map(PathBuf::as_path).chain(stdin);
-        paths.map(|path| Ok(Self { is_whole, ..Self::open(path)? })).collect()
+        paths
+            .map(|path| Ok(Self { is_whole, decoder: is_text.then(Decoder::default), ..Self::open(path)? }))
+            .collect()
     }
 
     fn open(path: &Path) -> Result<Self, Failure> {
@@ -68,6 +77,9 @@ impl Input {
         Self {
             name,
             reader,
+            decoder: None,
+            unread: VecDeque::new(),
+            invalid: None,
             line: Vec::new(),
             is_whole: false,
             is_returned: false,
@@ -94,31 +106,31 @@ impl Input {
         if self.is_whole {
             return Ok(Next::Line(&self.line));
         }
-        if self.count == 1 {
-            self.strip_bom()?;
+        if self.count == 1 && self.line.starts_with(BYTE_ORDER_MARK.as_bytes()) {
+            self.line.drain(..BYTE_ORDER_MARK.len());
         }
-        if self.line.pop_if(|last| *last == b'\n').is_some() {
-            // Kafka: the console producer also strips the carriage return.
-            self.line.pop_if(|last| *last == b'\r');
+        // Kafka: the console producer also strips the carriage return.
+        for ending in [b'\n', b'\r'] {
+            self.line.pop_if(|last| *last == ending);
+        }
+        // Kafka ends a line at any carriage return, while kcat sends it.
+        if self.line.contains(&b'\r') {
+            let text =
+                format!("{}: a carriage return within the line may or may not end it", self.location());
+            return Err(Failure::failed(text).hint(
+                "convert line endings with `tr '\\r' '\\n'`, and UTF-16 with `iconv -f UTF-16 -t UTF-8`; to \
+                 send it as data, use --whole-file, or write \\r in the input of --json",
+            ));
         }
         Ok(Next::Line(&self.line))
     }
 
-    /// Extends the line by what one read returns. Returns false if there is nothing to read within `wait`.
+    /// Extends the line by what is available. Returns false if there is nothing to read within `wait`.
     fn read(&mut self, wait: Duration) -> Result<bool, Failure> {
-        if self.reader.buffer().is_empty() && !becomes_ready(self.reader.get_ref(), PollFlags::IN, wait) {
+        if self.unread.is_empty() && !self.fill(wait)? {
             return Ok(false);
         }
-        let mut available = match self.reader.fill_buf() {
-            Ok(available) => available,
-            Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {
-                return Ok(false);
-            }
-            Err(error) => return Err(Failure::failed(format!("cannot read {}: {error}", self.name))),
-        };
-        let taken = available.read_until(b'\n', &mut self.line).expect("reading from memory does not fail");
-        self.reader.consume(taken);
-        self.has_ended = taken == 0;
+        self.unread.read_until(b'\n', &mut self.line).expect("reading from memory does not fail");
         if self.line.len() > LINE_BYTES_MAX {
             let (name, number) = (&self.name, self.count + 1);
             return Err(Failure::failed(format!(
@@ -128,30 +140,33 @@ impl Input {
         Ok(true)
     }
 
-    fn strip_bom(&mut self) -> Result<(), Failure> {
-        if self.line.starts_with(UTF8_BOM) {
-            self.line.drain(..UTF8_BOM.len());
+    /// Refills `unread` with one read. Returns false if there is nothing to read within `wait`.
+    fn fill(&mut self, wait: Duration) -> Result<bool, Failure> {
+        if let Some(invalid) = self.invalid {
+            return Err(Failure::failed(format!("{}: {invalid}", self.name)));
         }
-        if self.is_utf16() {
-            let text = format!("{} is text in UTF-16, which would be sent garbled", self.name);
-            return Err(
-                Failure::failed(text).hint("save it as UTF-8, or pipe it through `iconv -f UTF-16 -t UTF-8`")
-            );
+        if !becomes_ready(self.reader.get_ref(), PollFlags::IN, wait) {
+            return Ok(false);
         }
-        Ok(())
-    }
-
-    /// Whether the first line looks like UTF-16: a byte-order mark, followed by the zero bytes of Latin
-    /// letters or of the line ending. A record that merely starts with the bytes of the mark is accepted.
-    fn is_utf16(&self) -> bool {
-        match self.line[..] {
-            [0xff, 0xfe, 1..=255, 0, ..] | [0xfe, 0xff, 0, 1..=255, ..] => true,
-            [0xff, 0xfe, .., b'\n'] => {
-                !self.line.len().is_multiple_of(2) && self.reader.buffer().first() == Some(&0)
+        let bytes = match self.reader.fill_buf() {
+            Ok(bytes) => bytes,
+            Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {
+                return Ok(false);
             }
-            [0xfe, 0xff, .., 0, b'\n'] => self.line.len().is_multiple_of(2),
-            _ => false,
+            Err(error) => return Err(Failure::failed(format!("cannot read {}: {error}", self.name))),
+        };
+        let taken = bytes.len();
+        match &mut self.decoder {
+            Some(decoder) => {
+                let mut text = String::new();
+                self.invalid = decoder.push(bytes, taken == 0, &mut text).err();
+                self.unread = text.into_bytes().into();
+            }
+            None => self.unread.extend(bytes),
         }
+        self.reader.consume(taken);
+        self.has_ended = taken == 0 && self.invalid.is_none();
+        Ok(true)
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -193,22 +208,33 @@ mod tests {
 
     #[test]
     fn lines_lose_their_end_and_nothing_else() {
-        assert_eq!(lines(b"a\r\r\n\n b \nlast").unwrap(), [&b"a\r"[..], b"", b" b ", b"last"]);
+        assert_eq!(lines(b"a\r\n\n b \nlast").unwrap(), [&b"a"[..], b"", b" b ", b"last"]);
+        assert_eq!(lines(b"\xff\xfea\0\nM\xfcller\r").unwrap(), [&b"\xff\xfea\0"[..], b"M\xfcller"]);
     }
 
     #[test]
     fn windows_text_is_read_as_it_looks() {
         assert_eq!(lines(b"\xef\xbb\xbfa:1\r\n\xef\xbb\xbfb\r\n").unwrap(), [&b"a:1"[..], b"\xef\xbb\xbfb"]);
         assert_eq!(lines(b"\xef\xbb\xbf\r\n").unwrap(), [b""]);
-        for text in [
-            &b"\xff\xfea\0\n\0"[..],
-            b"\xfe\xff\0a\0\n",
-            b"\xff\xfe\x14\x04\x10\x04\n\0\x14\x04",
-            b"\xfe\xff\x04\x14\x04\x10\0\n\x04\x14",
-        ] {
-            assert!(lines(text).is_err());
+    }
+
+    #[test]
+    fn carriage_return_within_a_line_is_refused() {
+        for text in [&b"a\rb\r"[..], b"a\nb\rc\n", b"a\r\r\n", b"\xff\xfea\0\r\0\n\0"] {
+            assert!(lines(text).is_err(), "{text:?}");
         }
-        assert_eq!(lines(b"\xff\xfeab\n").unwrap(), [b"\xff\xfeab"]);
+    }
+
+    #[test]
+    fn text_is_decoded_as_it_arrives_up_to_an_invalid_character() {
+        let (input, mut writer) = piped(b"\xff\xfe\n\n\n\0b");
+        let mut input = Input { decoder: Some(Decoder::default()), ..input };
+        assert_eq!(input.next_line(Duration::ZERO).unwrap(), Next::Line("\u{a0a}".as_bytes()));
+        assert_eq!(input.next_line(Duration::ZERO).unwrap(), Next::Pending);
+        writer.write_all(b"\0\r\0\n\0c\0\0\xdc\n\0").unwrap();
+        assert_eq!(input.next_line(Duration::ZERO).unwrap(), Next::Line(b"b"));
+        let failure = format!("{:?}", input.next_line(Duration::ZERO).unwrap_err());
+        assert!(failure.contains("not valid UTF-16LE at line 3, column 2"), "{failure}");
     }
 
     #[test]

@@ -1,8 +1,5 @@
 //! The schema that `register` and `check` send.
-#![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read plain files")]
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use client::Client;
@@ -12,7 +9,7 @@ use schema::limits::SCHEMA_BYTES_MAX;
 
 use crate::failure::Failure;
 use crate::printable::printable;
-use crate::subjects;
+use crate::{subjects, text_file};
 
 #[derive(clap::Args)]
 pub(super) struct Candidate {
@@ -36,8 +33,8 @@ pub(super) struct Candidate {
 impl Candidate {
     pub(super) fn read(&self) -> Result<SchemaText, Failure> {
         let name = self.file.display();
-        let text =
-            read_text(&self.file).map_err(|why| Failure::failed(format!("cannot read {name}: {why}")))?;
+        let text = text_file::read(&self.file, SCHEMA_BYTES_MAX)
+            .map_err(|why| Failure::failed(format!("cannot read {name}: {why}")))?;
         if is_wrapped(&text) {
             return Err(Failure::usage(format!("{name} is a registry's request or response, not a schema"))
                 .hint("save only the text of its `schema` field"));
@@ -64,27 +61,6 @@ impl Candidate {
         Failure::failed(format!("the schema is not compatible with {}{reasons}", self.subject))
             .hint("change the schema, or choose another compatibility level with `millstream schema level`")
     }
-}
-
-/// Reads UTF-8, or the UTF-16 that Windows PowerShell writes.
-fn read_text(path: &Path) -> io::Result<String> {
-    let input: Box<dyn Read> =
-        if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
-    let mut bytes = Vec::new();
-    if input.take(SCHEMA_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)? > SCHEMA_BYTES_MAX {
-        return Err(io::Error::other(format!("a schema must not exceed {SCHEMA_BYTES_MAX} bytes")));
-    }
-    let text = match bytes.as_chunks() {
-        ([mark @ ([0xff, 0xfe] | [0xfe, 0xff]), pairs @ ..], []) => {
-            let unit = if mark[0] == 0xff { u16::from_le_bytes } else { u16::from_be_bytes };
-            char::decode_utf16(pairs.iter().copied().map(unit))
-                .collect::<Result<_, _>>()
-                .map_err(io::Error::other)?
-        }
-        _ => String::from_utf8(bytes)
-            .map_err(|error| io::Error::other(format!("{error}; save it as UTF-8")))?,
-    };
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 /// As a JSON Schema, such a wrapper would be valid and accept everything.

@@ -1,11 +1,12 @@
 //! `millstream user add`.
 #![allow(clippy::disallowed_methods, reason = "this command reads a password from a file or the terminal")]
 
-use std::fs;
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 
+use json::text::Decoder;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use security::sasl::scram::ITERATIONS_MIN;
 
@@ -41,11 +42,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let password = match &arguments.password_file {
         Some(path) => {
             let unreadable = |error| Failure::failed(format!("cannot read {}: {error}", path.display()));
-            fs::read_to_string(path).map_err(unreadable)?
+            File::open(path).map(BufReader::new).and_then(first_line).map_err(unreadable)?
         }
         None => prompt_password(&arguments.name)?,
     };
-    let password = password.lines().next().unwrap_or_default();
     if password.is_empty() {
         return Err(Failure::usage("the password is empty"));
     }
@@ -54,7 +54,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mechanisms = arguments.mechanism.map_or_else(|| Mechanism::ALL.to_vec(), |it| vec![it]);
     let name = &arguments.name;
     for (count, mechanism) in mechanisms.iter().enumerate() {
-        let set = client.retry(|client| client.set_password(name, mechanism.hash(), password, iterations));
+        let set = client.retry(|client| client.set_password(name, mechanism.hash(), &password, iterations));
         if set.is_err() && count > 0 {
             remark(&format!("the password of {name} was set only for {}", mechanisms[0].name()));
         }
@@ -66,10 +66,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn prompt_password(user: &str) -> Result<String, Failure> {
     let input = io::stdin();
     let failed = |error: io::Error| Failure::failed(format!("cannot read the password: {error}"));
-    let mut line = String::new();
     if !input.is_terminal() {
-        input.lock().read_line(&mut line).map_err(failed)?;
-        return Ok(line);
+        return first_line(input.lock()).map_err(failed);
     }
     let shown = tcgetattr(&input).map_err(|error| failed(error.into()))?;
     let mut hidden = shown.clone();
@@ -77,10 +75,23 @@ fn prompt_password(user: &str) -> Result<String, Failure> {
     // Read the password even if the prompt cannot be written.
     let _ = write!(io::stderr().lock(), "Password for {user}: ");
     tcsetattr(&input, OptionalActions::Flush, &hidden).map_err(|error| failed(error.into()))?;
-    let read = input.lock().read_line(&mut line);
+    let read = first_line(input.lock());
     let restored = tcsetattr(&input, OptionalActions::Flush, &shown);
     let _ = writeln!(io::stderr().lock());
-    read.map_err(failed)?;
+    let line = read.map_err(failed)?;
     restored.map_err(|error| failed(error.into()))?;
+    Ok(line)
+}
+
+/// Returns the line without its ending. It reads no further, since the input may stay open.
+fn first_line(input: impl BufRead) -> io::Result<String> {
+    let (mut decoder, mut line) = (Decoder::default(), String::new());
+    for byte in input.bytes() {
+        decoder.push(&[byte?], false, &mut line)?;
+        if let Some(line) = line.strip_suffix(['\n', '\r']) {
+            return Ok(line.to_owned());
+        }
+    }
+    decoder.push(&[], true, &mut line)?;
     Ok(line)
 }

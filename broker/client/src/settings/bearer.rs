@@ -20,9 +20,7 @@ pub(super) fn token(properties: &ClientProperties) -> Result<String, String> {
         .get(URL)
         .ok_or_else(|| format!("`{URL}` is not set; OAUTHBEARER needs it to obtain a token"))?;
     if url.starts_with("file:") {
-        let token = web::read(url, &SslSettings::default(), TIMEOUT)?;
-        return String::from_utf8(token)
-            .map_err(|_| format!("`{URL}`: the file does not contain a token (invalid UTF-8)"));
+        return web::read(url, &SslSettings::default(), TIMEOUT);
     }
     let java = JavaOptions::of_process();
     let setting = properties.get("sasl.jaas.config");

@@ -15,7 +15,6 @@ pub(crate) const JSON: &str = "application/json";
 pub(super) const V2: &str = "application/vnd.kafka.v2+json";
 /// The types of v2's bodies without records.
 pub(super) const V2_TYPES: [&str; 3] = [V2, "application/vnd.kafka+json", JSON];
-pub(super) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// How a key or a value is embedded in JSON. v2 writes the names in lower case, and v3 in upper case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -84,7 +83,8 @@ pub(super) fn negotiate(headers: &HeaderMap, offered: &[&'static str]) -> Option
 
 /// Parses a body. Invalid JSON gets status 400, and JSON of the wrong shape 422. An empty body is `{}`.
 pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, RestError> {
-    let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
+    // Records are borrowed from the body, so it is not decoded into a copy.
+    let body = body.strip_prefix(json::text::BYTE_ORDER_MARK.as_bytes()).unwrap_or(body);
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
     json::from_slice(body).map_err(|error| match error.is_data() {
         true => RestError::new(422, error.to_string()),

@@ -109,7 +109,8 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
     };
     if is_csv {
         check_complete(&messages, limits.messages, cursor.direction)?;
-        messages.rows = Some(messages.items.drain(..).map(MessageRow::of).collect());
+        let rows = messages.items.drain(..).map(|it| MessageRow::of(it, params.reading.readable));
+        messages.rows = Some(rows.collect());
     } else if !params.partial {
         check_nothing_is_missed(&messages)?;
     }

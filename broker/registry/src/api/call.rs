@@ -31,9 +31,9 @@ impl<'a> Call<'a> {
         if self.body.len() > BODY_BYTES_MAX {
             return Err(Code::TooLarge.with(format!("The request body exceeds {BODY_BYTES_MAX} bytes")));
         }
-        let body = self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(self.body);
-        json::from_slice(body)
-            .map_err(|error| Code::BadRequest.with(format!("Invalid request body: {error}")))
+        let invalid = |why: String| Code::BadRequest.with(format!("Invalid request body: {why}"));
+        let body = json::text::decode(self.body).map_err(|error| invalid(error.to_string()))?;
+        json::from_str(&body).map_err(|error| invalid(error.to_string()))
     }
 
     /// Responds with the requested page of a list.

@@ -35,7 +35,7 @@ impl<'a> Parser<'a> {
         if u32::try_from(self.text.len()).is_err() {
             return Err("the JSON exceeds 4 GiB".to_owned());
         }
-        self.skip("\u{feff}");
+        self.skip(json::text::BYTE_ORDER_MARK);
         let outcome = self.value(0).and_then(|()| match self.peek() {
             None => Ok(()),
             Some(_) => Err("unexpected text after the value".to_owned()),

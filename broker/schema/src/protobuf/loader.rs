@@ -25,7 +25,7 @@ pub(super) enum Input<'a> {
 impl<'a> Input<'a> {
     /// Every declaration has a character that base64 lacks.
     pub(super) fn new(text: &'a str) -> Self {
-        let text = text.trim_start_matches('\u{feff}');
+        let text = text.trim_start_matches(json::text::BYTE_ORDER_MARK);
         BASE64_STANDARD
             .decode(text.trim().replace(['\r', '\n'], ""))
             .map_or(Self::Text(text), Self::Descriptor)

@@ -7,7 +7,6 @@ use std::path::Path;
 use cluster::metadata::SecurityProtocol;
 
 use super::names::{self, BOOTSTRAP, Dialect, MECHANISM, PROTOCOL, VERIFICATION, Value};
-use crate::properties::encoding::{Decoded, decode};
 use crate::properties::{self, BAD_ESCAPE};
 use crate::web;
 
@@ -30,7 +29,7 @@ type Entry = (usize, String, String);
 impl ClientProperties {
     /// Parses a file of a Java client or of librdkafka. The names of its settings show which it is.
     pub fn parse_file(bytes: &[u8]) -> Result<Self, String> {
-        let (Decoded::Unicode(text) | Decoded::Latin1(text)) = decode(bytes);
+        let text = properties::decode(bytes).map_err(|error| error.to_string())?;
         let entries = librdkafka_entries(&text).map_or_else(|| java_entries(&text), Ok)?;
         check_no_provider_references(&entries)?;
         let mut parsed = Self::default();

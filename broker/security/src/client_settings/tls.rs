@@ -10,6 +10,7 @@ use rustls::ClientConfig;
 
 use super::names::PROBE;
 use super::properties::ClientProperties;
+use crate::text;
 use crate::tls::configs;
 use crate::tls::settings::SslSettings;
 
@@ -91,8 +92,13 @@ fn read_directory(path: &str) -> io::Result<String> {
     for entry in fs::read_dir(path)? {
         let path = entry?.path();
         if path.extension().and_then(|it| it.to_str()).is_some_and(|it| it.parse::<u32>().is_ok()) {
-            // A link may outlive its certificate.
-            text += &read_text(&path).unwrap_or_default();
+            match read_text(&path) {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    return Err(io::Error::other(format!("{}: {error}", path.display())));
+                }
+                // A link may outlive its certificate.
+                read => text += &read.unwrap_or_default(),
+            }
         }
     }
     if text.is_empty() {
@@ -102,15 +108,17 @@ fn read_directory(path: &str) -> io::Result<String> {
 }
 
 fn has_commented_section(path: &str) -> bool {
-    let bytes = fs::read(path).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).lines().any(|line| line.starts_with('#') && line.contains("-----BEGIN "))
+    text::read(path)
+        .unwrap_or_default()
+        .lines()
+        .any(|line| line.starts_with('#') && line.contains("-----BEGIN "))
 }
 
 /// OpenSSL, and so librdkafka, skips a PEM section that is commented out.
 fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
-    let bytes = fs::read(path)?;
-    if bytes.is_empty() {
+    let text = text::read(path)?;
+    if text.is_empty() {
         return Err(io::Error::other("the file is empty"));
     }
-    Ok(String::from_utf8_lossy(&bytes).split_inclusive('\n').filter(|line| !line.starts_with('#')).collect())
+    Ok(text.split_inclusive('\n').filter(|line| !line.starts_with('#')).collect())
 }

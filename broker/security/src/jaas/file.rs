@@ -22,8 +22,8 @@ impl JaasFile {
         let path =
             location.strip_prefix("file://").or_else(|| location.strip_prefix("file:")).unwrap_or(&location);
         let bytes = java.read(JAAS_FILE, path)?;
-        let text = String::from_utf8(bytes).map_err(|_| format!("JAAS file {path} is not UTF-8"))?;
-        let mut tokens = Tokenizer::new(text.trim_start_matches('\u{feff}'), "=;{}");
+        let text = json::text::decode(&bytes).map_err(|error| format!("JAAS file {path}: {error}"))?;
+        let mut tokens = Tokenizer::new(&text, "=;{}");
         match sections(&mut tokens, java) {
             Ok(sections) => Ok(Some(Self { path: path.to_owned(), sections })),
             Err(cause) => Err(format!("JAAS file {path}, line {}: {cause}", tokens.line())),

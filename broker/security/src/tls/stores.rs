@@ -149,11 +149,10 @@ impl StoreFile<'_> {
         if JavaStore::is_format_of(&bytes) {
             return Ok(Content::Java(bytes));
         }
-        // Comments around PEM may be in any encoding.
-        let text = String::from_utf8_lossy(&bytes);
-        if text.contains("-----BEGIN ") {
-            return Ok(Content::Pem(text.into_owned()));
-        }
+        let invalid_text = match json::text::decode(&bytes) {
+            Ok(text) if text.contains("-----BEGIN ") => return Ok(Content::Pem(text)),
+            decoded => decoded.err().map(|error| format!(": {error}")).unwrap_or_default(),
+        };
         if let Some(certificates) = der_certificates(&bytes) {
             return Ok(Content::Der(certificates));
         }
@@ -170,7 +169,7 @@ impl StoreFile<'_> {
         if bytes.first() == Some(&SEQUENCE) {
             return Ok(Content::Pkcs12(bytes));
         }
-        Err(self.error("it is neither PEM nor PKCS12 nor JKS"))
+        Err(self.error(&format!("it is neither PEM nor PKCS12 nor JKS{invalid_text}")))
     }
 
     fn java_error(&self, error: &JksError, password_setting: &str) -> StoreError {

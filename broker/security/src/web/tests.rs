@@ -24,7 +24,7 @@ fn settings(files: &[(&str, &str)]) -> SslSettings {
 
 /// Reads from a server that requires a client certificate and responds once. `PORT` in the response is its
 /// port.
-fn fetch(client: &[(&str, &str)], response: &'static str) -> Result<Vec<u8>, String> {
+fn fetch(client: &[(&str, &str)], response: &'static str) -> Result<String, String> {
     let config = configs::server(&settings(&[("keystore", "server.pem"), ("truststore", "ca.pem")])).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -42,7 +42,7 @@ fn fetch(client: &[(&str, &str)], response: &'static str) -> Result<Vec<u8>, Str
 
 #[test]
 fn private_authority_and_client_certificate_are_used() {
-    assert_eq!(fetch(&[("keystore", "alice.pem"), ("truststore", "ca.pem")], KEYS).unwrap(), b"keys");
+    assert_eq!(fetch(&[("keystore", "alice.pem"), ("truststore", "ca.pem")], KEYS).unwrap(), "keys");
     let error = fetch(&[("keystore", "alice.pem"), ("truststore", "stranger.pem")], KEYS).unwrap_err();
     assert!(error.contains("certificate") && !error.contains("geheim"), "{error}");
 }

@@ -88,7 +88,8 @@ impl Auth {
     async fn fetch_jwks(self: &Rc<Self>, listener: &str, oauth: &OauthBearer) -> Result<(), String> {
         let (url, https) = (oauth.jwks_url.clone(), oauth.https.clone());
         let jwks = Arc::new(
-            offload_to(Pool::Lookup, move || Jwks::parse(&web::read(&url, &https, FETCH_TIMEOUT)?)).await?,
+            offload_to(Pool::Lookup, move || Jwks::parse(web::read(&url, &https, FETCH_TIMEOUT)?.as_bytes()))
+                .await?,
         );
         self.install_jwks(listener, jwks.clone()).await;
         jwks.check_usable()

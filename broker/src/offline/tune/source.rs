@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use cli::failure::Failure;
 use config::{CommandLine, Config};
-use security::properties::encoding::{Decoded, decode};
 use tuning::tune::{Error, document};
 
 use crate::process::command::load_content;
@@ -28,7 +27,7 @@ impl Source {
         let unreadable = |error: io::Error| Failure::usage(format!("cannot read {name}: {error}"));
         let bytes = fs::read(path).map_err(unreadable)?;
         let config = load(&name, &bytes).map_err(Failure::usage)?;
-        let (Decoded::Unicode(text) | Decoded::Latin1(text)) = decode(&bytes);
+        let text = security::properties::decode(&bytes).map_err(|error| unreadable(error.into()))?;
         let is_converted = name.to_ascii_lowercase().ends_with(".properties") || !document::is_toml(&text);
         let toml = if is_converted { properties_as_toml(&text) } else { text };
         Ok(Self { config, toml, is_converted, path: Some(path.to_owned()) })

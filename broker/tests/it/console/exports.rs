@@ -37,6 +37,21 @@ fn released_columns_come_first_without_a_byte_order_mark() {
 }
 
 #[test]
+fn text_that_resembles_a_formula_is_never_changed_silently() {
+    let (broker, api) = start("export-formulas", &[]);
+    broker.stdout_of(&["produce", "t"], "+49 30 1234\n'quoted\n");
+    let export = |query| String::from_utf8(api.bytes(&format!("{EXPORT}&from=oldest{query}"))).unwrap();
+    let exact = export("");
+    assert!(exact.contains(",KzQ5IDMwIDEyMzQ=,base64,11,false,[]\r\n"), "{exact}");
+    let readable = export("&readable=true");
+    for end in
+        [",escaped_columns\r\n", ",'+49 30 1234,text,11,false,[],value\r\n", ",'quoted,text,7,false,[],\r\n"]
+    {
+        assert!(readable.contains(end), "{readable}");
+    }
+}
+
+#[test]
 fn an_export_is_refused_only_if_a_committed_record_is_withheld() {
     let (broker, api) = with_three_records("export-withheld");
     let [mut open, mut other] = ["open", "other"].map(|id| TransactionalProducer::new(&broker, id));

@@ -284,7 +284,7 @@ fn produced_messages_are_found_by_their_key_and_stay_text_in_csv() {
         String::from_utf8(api.bytes("/v1/topics/ours/messages?partitions=3&limit=1&format=csv")).unwrap(),
         format!(
             "partition,offset,timestamp_ms,key,key_encoding,key_size,value,value_encoding,value_size,\
-             is_truncated,headers\r\n3,{offset},1000,,,,\"'=1+\"\"1\"\"\",\"text\",6,false,\"[]\"\r\n"
+             is_truncated,headers\r\n3,{offset},1000,,,,PTErIjEi,base64,6,false,[]\r\n"
         )
     );
 }

@@ -79,7 +79,7 @@ fn long_keys_are_read_and_exported(broker: &Server, api: &Http) {
     };
     assert_eq!((csv("decode=true").matches("paid").count(), csv("decode=true").contains('\0')), (101, false));
     assert!(
-        ["\"4294967296\"", "expected 8 bytes, found 3"]
+        [",4294967296,", "expected 8 bytes, found 3"]
             .iter()
             .all(|it| csv("key_deserializer=long").contains(it))
     );
@@ -100,7 +100,7 @@ fn files_suit_spreadsheets(broker: &Server, api: &Http) {
     let text = |path| String::from_utf8(api.bytes(path)).unwrap();
     let csv = text("/v1/topics/amounts/messages?format=csv");
     assert!(
-        csv.starts_with("partition,") && csv.contains(",\"-12.5\",") && csv.contains(",\"'-1+2\","),
+        csv.starts_with("partition,") && csv.contains(",-12.5,text,") && csv.contains(",LTErMg==,base64,"),
         "{csv}"
     );
     for (full, empty) in [

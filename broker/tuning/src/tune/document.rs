@@ -8,10 +8,10 @@ use toml::de::{DeTable, DeValue};
 use super::error::Error;
 use super::recommendation::{Core, Recommendation};
 
-/// Returns `text`, which is TOML, with the recommendation in it and without a byte order mark.
+/// Returns `text`, which is TOML, with the recommendation in it.
 pub fn retune(text: &str, recommendation: &Recommendation) -> Result<String, Error> {
     let is_crlf = text.contains("\r\n");
-    let mut text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let mut text = text.replace("\r\n", "\n");
     if !text.is_empty() && !text.ends_with('\n') {
         text.push('\n');
     }

@@ -49,7 +49,8 @@ pub(in crate::report::suite) fn block(published: &Published) -> String {
     format!(
         "{warning}![Latency of both brokers against throughput]({RESULTS}/latency.svg)\n\n{}{CACHING_RISK}\
          When one of three nodes freezes, writes pause for {ours} s with Millstream and for {theirs} s with Kafka.\n\n{}{}",
-        table(&published.suites).markdown(),
+        // The cells have figures in bold, and no names of the user's.
+        table(&published.suites).markdown_with(str::to_owned),
         omissions(&published.suites),
         losses(&published.suites)
     )

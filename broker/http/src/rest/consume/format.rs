@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use crate::rest::call::Call;
 use crate::rest::converter::{Converter, Schemas};
 use crate::rest::error::{RETRIABLE, RestError};
-use crate::rest::media::{BYTE_ORDER_MARK, EmbeddedFormat};
+use crate::rest::media::EmbeddedFormat;
 
 const UNDECODABLE: u32 = 40801;
 /// A record's JSON can be many times its size.
@@ -133,9 +133,10 @@ fn write_headers(record: &Record<'_>, line: &mut String) {
 
 /// Keeps the order of keys and the digits of numbers.
 fn embed_json(bytes: &[u8]) -> Result<String, RestError> {
-    let bytes = if bytes.is_empty() { b"null" } else { bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes) };
-    let json: &RawValue =
-        json::from_slice(bytes).map_err(|why| undecodable(format!("invalid JSON: {why}")))?;
+    let text = json::text::decode(if bytes.is_empty() { b"null" } else { bytes }).map_err(|why| {
+        undecodable(format!("invalid JSON: it is not valid {} at {}", why.encoding, why.at))
+    })?;
+    let json: &RawValue = json::from_str(&text).map_err(|why| undecodable(format!("invalid JSON: {why}")))?;
     // Valid JSON has line breaks only between tokens.
     Ok(json.get().replace(['\r', '\n'], ""))
 }

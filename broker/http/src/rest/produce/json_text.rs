@@ -3,12 +3,11 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use json::text::BYTE_ORDER_MARK;
 use memchr::{memchr, memchr3};
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
-
-use crate::rest::media::BYTE_ORDER_MARK;
 
 /// The most records of a request that is not a stream.
 const RECORDS_MAX: usize = 100_000;
@@ -71,7 +70,7 @@ impl Splitter {
     }
 
     pub(super) fn next_value(&mut self) -> Option<&[u8]> {
-        let is_blank = |byte: &&u8| byte.is_ascii_whitespace() || BYTE_ORDER_MARK.contains(byte);
+        let is_blank = |byte: &&u8| byte.is_ascii_whitespace() || BYTE_ORDER_MARK.as_bytes().contains(byte);
         self.start += self.buffer[self.start..].iter().take_while(is_blank).count();
         self.scanned = self.scanned.max(self.start);
         let end = match self.buffer.get(self.start)? {

@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::deserializer::{Content, Decode, Decoding, decode_header};
+use json::text::is_formula;
 use protocol::records::batch::BatchView;
 use protocol::records::record::Record;
 use schema::framing::Part;
@@ -42,9 +43,11 @@ impl Payload {
         Self { encoding, data, size, is_truncated: len < size }
     }
 
-    /// A binary number can be valid UTF-8, but programs that read CSV drop or refuse its NUL bytes.
-    fn without_nul(self) -> Self {
-        match self.data.contains('\0') {
+    /// A binary number can be valid UTF-8, but programs that read CSV drop or refuse its NUL bytes. Text
+    /// that resembles a formula would get an apostrophe, which suits only people.
+    fn for_csv(self, is_for_people: bool) -> Self {
+        let would_change = self.encoding == Encoding::Text && !is_for_people && is_formula(&self.data);
+        match would_change || self.data.contains('\0') {
             true => Self { encoding: Encoding::Base64, data: STANDARD.encode(&self.data), ..self },
             false => self,
         }
@@ -104,13 +107,12 @@ impl Message {
 }
 
 impl MessageRow {
-    pub(super) fn of(message: Message) -> Self {
+    pub(super) fn of(message: Message, is_for_people: bool) -> Self {
+        let for_csv = |payload: Payload| payload.for_csv(is_for_people);
         let Message { partition, offset, timestamp_ms, key, value, headers, header_count, .. } = message;
         let cells = |bytes: Option<Payload>, decoded| match decoded {
-            Some(DecodedPayload { json, text, error, .. }) => {
-                (json.or(text).or(bytes).map(Payload::without_nul), error)
-            }
-            None => (bytes.map(Payload::without_nul), None),
+            Some(DecodedPayload { json, text, error, .. }) => (json.or(text).or(bytes).map(for_csv), error),
+            None => (bytes.map(for_csv), None),
         };
         let (key, key_error) = cells(key, message.decoded_key);
         let (value, value_error) = cells(value, message.decoded_value);

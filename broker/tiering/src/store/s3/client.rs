@@ -46,8 +46,8 @@ fn authorities(config: &S3Config) -> Attempt<Vec<Certificate>> {
             format!("cannot use the CA file {}: {why}", path.display()),
         )
     };
-    let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
-    let certificates = Certificate::from_pem_bundle(pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem));
+    let pem = json::text::read(path).map_err(|error| unusable(error.to_string()))?;
+    let certificates = Certificate::from_pem_bundle(pem.as_bytes());
     certificates.ok().filter(|it| !it.is_empty()).ok_or_else(|| unusable("it has no PEM certificate".into()))
 }
 

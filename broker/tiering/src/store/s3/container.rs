@@ -77,7 +77,7 @@ impl ContainerCredentials {
             let token = match token {
                 ContainerToken::Text(text) => text,
                 // The file is replaced whenever the token is rotated.
-                ContainerToken::File(path) => spawn_blocking(move || std::fs::read_to_string(path))
+                ContainerToken::File(path) => spawn_blocking(move || json::text::read(path))
                     .await?
                     .map_err(|error| format!("cannot read the container's token file: {error}"))?,
             };

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use json::properties::{self, BAD_ESCAPE};
 use object_store::aws::AmazonS3ConfigKey::{MetadataEndpoint, RoleArn, StsEndpoint, WebIdentityTokenFile};
 use object_store::aws::{AwsCredential, AwsCredentialProvider};
 use object_store::client::{HttpClient, HttpError, HttpRequest, HttpResponse, HttpService};
@@ -91,24 +92,18 @@ fn read(path: &Path) -> io::Result<AwsCredential> {
     if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    let text = String::from_utf8_lossy(&bytes);
-    let required =
-        |name| property(&text, name).ok_or_else(|| io::Error::other(format!("`{name}` is missing")));
+    let entries = properties::read(&properties::decode(&bytes)?)
+        .map_err(|positions| io::Error::other(format!("line {}: {BAD_ESCAPE}", positions[0].line)))?;
+    let property = |name: &str| {
+        let entry = entries.iter().rfind(|it| it.name.trim_start_matches("rsm.config.storage.") == name)?;
+        Some(entry.text.trim().to_owned()).filter(|value| !value.is_empty())
+    };
+    let required = |name| property(name).ok_or_else(|| io::Error::other(format!("`{name}` is missing")));
     Ok(AwsCredential {
         key_id: required("aws.access.key.id")?,
         secret_key: required("aws.secret.access.key")?,
-        token: property(&text, "aws.session.token"),
+        token: property("aws.session.token"),
     })
-}
-
-fn property(text: &str, name: &str) -> Option<String> {
-    let mut entries =
-        text.trim_start_matches('\u{feff}').lines().filter_map(|line| line.split_once(['=', ':']));
-    let (_, value) =
-        entries.rfind(|(key, _)| key.trim().trim_start_matches("rsm.config.storage.") == name)?;
-    // Java writes the `=` of Base64 with a backslash.
-    let pieces: Vec<_> = value.trim().split(r"\\").map(|piece| piece.replace('\\', "")).collect();
-    Some(pieces.join(r"\")).filter(|value| !value.is_empty())
 }
 
 const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -240,6 +240,7 @@ fn a_credentials_file_is_rotated_and_has_no_fallback() {
     for (lines, expected) in [
         ("\u{feff}aws.access.key.id = ONE\r\n#aws.access.key.id=OLD\r", &["Credential=ONE/"][..]),
         ("rsm.config.storage.aws.access.key.id=TWO\naws.session.token=t\\=", &["=TWO/", "token: t=\r"]),
+        ("aws.access.key.id THR\\\n  \\u0045E", &["=THREE/"]),
     ] {
         fs::write(dir.join("keys"), format!("{lines}\naws.secret.access.key=s")).unwrap();
         let delete = store.delete("k");

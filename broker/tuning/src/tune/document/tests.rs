@@ -41,7 +41,7 @@ fn existing_settings_are_replaced_where_they_are() {
         "# Mine.\n'spin_us'=50  # why\ndurability = 'synced'\n[node]\n  memory_bytes = \"1 GiB\"  # why\n\
          [[core]]\n",
     );
-    let tuned = retune("\u{feff}spin_us = 1\r\nmemory_bytes = 2\r\n[[core]]", &recommendation(&[None]));
+    let tuned = retune("spin_us = 1\r\nmemory_bytes = 2\r\n[[core]]", &recommendation(&[None]));
     assert_eq!(tuned.unwrap(), "spin_us = 50  # why\r\nmemory_bytes = \"1 GiB\"  # why\r\n[[core]]\r\n");
 }
 

@@ -1,10 +1,12 @@
 //! Parses Java's properties format, which Apache Kafka uses: `key=value`, `key: value` or `key value`,
 //! comments after `#` or `!`, line continuation with a backslash, and escapes.
 
-pub mod encoding;
-
 use std::collections::HashSet;
-use std::fmt;
+
+use encoding_rs::Encoding;
+use encoding_rs::mem::decode_latin1;
+
+use crate::text::{self, InvalidText, Position};
 
 /// A key and its value, each with its position in the file.
 #[derive(Debug)]
@@ -15,19 +17,6 @@ pub struct Property {
     pub value_at: Position,
 }
 
-/// A line and a column, both counted from 1.
-#[derive(Clone, Copy, Debug)]
-pub struct Position {
-    pub line: usize,
-    pub column: usize,
-}
-
-impl fmt::Display for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.line, self.column)
-    }
-}
-
 /// The whitespace characters of the format, excluding line endings.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
@@ -35,6 +24,20 @@ pub const BAD_ESCAPE: &str = "`\\u` must be followed by four hexadecimal digits"
 
 /// A character with its line and column.
 type LocatedChar = (char, usize, usize);
+
+/// Decodes a properties file. Like Java's resource bundles, it is ISO-8859-1 if it is not valid UTF-8, unless
+/// a byte order mark says otherwise.
+pub fn decode(bytes: &[u8]) -> Result<String, InvalidText> {
+    text::decode(bytes).or_else(|error| match Encoding::for_bom(bytes) {
+        Some(_) => Err(error),
+        None => Ok(latin_1(bytes)),
+    })
+}
+
+/// Decodes a properties file as Apache Kafka does.
+pub fn latin_1(bytes: &[u8]) -> String {
+    decode_latin1(bytes).into_owned()
+}
 
 /// Returns the entries in file order. As in Java, the last of duplicate keys wins. The error has the
 /// position of each [`BAD_ESCAPE`].
@@ -193,6 +196,13 @@ mod tests {
         check("a=1\nb = x\\u00g0", "f:2:6: `\\u` must be followed by four hexadecimal digits");
         check("a=\\u12", "f:1:3: `\\u` must be followed by four hexadecimal digits");
         check("", "");
+    }
+
+    #[test]
+    fn only_a_file_without_a_byte_order_mark_may_be_latin_1() {
+        assert_eq!([decode(b"a=\xf6").unwrap(), decode(b"a=\xc3\xb6").unwrap()], ["a=\u{f6}"; 2]);
+        assert_eq!(decode(b"\xef\xbb\xbfa=\xf6").unwrap_err().at.to_string(), "1:3");
+        assert_eq!(decode(b"\xff\xfea\0=").unwrap_err().at.to_string(), "1:2");
     }
 
     #[test]
