@@ -13,6 +13,7 @@ use crate::metadata::Partition;
 #[doc(hidden)]
 pub mod history;
 #[doc(hidden)]
+pub(crate) mod racks;
 pub mod timing;
 
 /// A leader's replication state for one partition in one leader epoch.

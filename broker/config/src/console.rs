@@ -164,6 +164,12 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_login_for_metrics_needs_a_decision_on_tls() {
+        assert!(outcome(false, "http_listen=:3 http_login=true").contains("passwords in clear text"));
+        assert_eq!(outcome(false, "http_listen=:3 http_login=true http_tls=false"), "off");
+    }
+
+    #[test]
     fn dev_allows_writes_only_on_loopback() {
         let allows_writes = |dev, settings: &str| load(dev, settings).unwrap().console.allows_writes;
         let public = "http_listen=:3 console_allow_anonymous=true";

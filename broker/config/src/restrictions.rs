@@ -354,9 +354,5 @@ impl<'a> Restrictions<'a> {
                 ));
             }
         }
-        let is_plain_http = |it: &Declared| it.is_http && !it.protocol.is_encrypted();
-        if values.get(HTTP_LOGIN) && self.listeners.iter().any(is_plain_http) {
-            warnings.push("`http_login` receives passwords in clear text: set `http_tls=true`".to_owned());
-        }
     }
 }

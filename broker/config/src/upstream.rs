@@ -54,6 +54,23 @@ impl Node<'_> {
         Ok(())
     }
 
+    pub(crate) fn check_metrics_login(&self) -> Result<(), Problem> {
+        if !self.values.get(HTTP_LOGIN) || self.http.is_none_or(HttpListener::is_loopback) {
+            return Ok(());
+        }
+        self.check_passwords_protected(HTTP_LISTEN).map_err(|why| self.values.problem(HTTP_LOGIN, why))
+    }
+
+    /// Unlike SCRAM, or any mechanism over TLS, HTTP shows a password to the network.
+    fn check_passwords_protected(&self, address: Key<Option<String>>) -> Result<(), String> {
+        self.values.given(HTTP_TLS).map(drop).ok_or_else(|| {
+            format!(
+                "`{address}` would receive passwords in clear text; listen on 127.0.0.1, set `http_tls=true`, \
+                 or set `http_tls=false` if a proxy or the network protects them"
+            )
+        })
+    }
+
     /// A per-core listener is unsuitable, because its clients may be shown cores instead of brokers.
     fn choose_listener(&self, setting: Key<Option<String>>) -> Result<&Listener, String> {
         let candidates = || self.listeners.iter().filter(|it| !it.is_controller && it.core.is_none());
@@ -88,11 +105,8 @@ impl Node<'_> {
                 "listener {name} has no authentication, so whoever reaches `{address}` could act as one of \
                  its clients; listen on 127.0.0.1, set `{allow_anonymous}=true`, or {other_listener}"
             )
-        } else if uses_sasl && is_public && values.given(HTTP_TLS).is_none() {
-            format!(
-                "`{address}` would receive passwords in clear text; listen on 127.0.0.1, set `http_tls=true`, \
-                 or set `http_tls=false` if a proxy or the network protects them"
-            )
+        } else if uses_sasl && is_public {
+            return self.check_passwords_protected(address);
         } else {
             return Ok(());
         })

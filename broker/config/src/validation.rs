@@ -75,6 +75,7 @@ pub(crate) fn validate(layers: &mut Layers, sources: &Sources<'_>, stored: ReadS
     sasl.extend(cluster.sasl);
     warnings.extend(groups_claims::warnings(values, &sasl));
     let node = upstream::Node { values, listeners: &listeners, sasl: &sasl, http: http.as_ref() };
+    problems.extend(node.check_metrics_login().err());
     let console = console::read(&node, problems, warnings);
     let gateways = gateways::read(&node, sources.command_line.dev, problems, warnings);
     let tiering = or_record(TieringConfig::read(values, sources, warnings), problems);

@@ -210,6 +210,8 @@ fn a_cluster_is_restored_with_everything_that_was_copied_or_backed_up() {
         assert!(report.contains(text) && !report.contains("gone"), "{report}");
     }
     assert!(!report.contains("ALREADY") && new.tier("restore --dry-run").out.contains("ALREADY RESTORED"));
+    let second = format!("restore --yes --set log.dirs={}", new.path("second").display());
+    fails(&new.tier(&second), 1, "let this node join that cluster");
     let mut new = new.started();
     assert_eq!(old.verify("orders").0, json!(["owner"]));
     for command in ["acl list", "user list", "quota list", "schema list", "topic list"] {

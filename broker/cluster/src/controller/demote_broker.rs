@@ -105,8 +105,10 @@ fn demotion<'a>(
     let healthy =
         others.iter().filter(|it| !sanction.sick.contains(it) && elector.may_lead(&handover, **it)).count();
     let has_successor = partition.leader == id && healthy > 0;
+    let is_spare = healthy >= elector.min_isr(&handover).max(2)
+        && (sanction.cause == Cause::Silent || !elector.is_needed_for_rack(id, &partition.isr));
     // A silent leader is replaced as if it were fenced.
-    if healthy >= elector.min_isr(&handover).max(2) || sanction.cause == Cause::Silent && has_successor {
+    if is_spare || sanction.cause == Cause::Silent && has_successor {
         return Some(Proposal { isr: others, ..handover });
     }
     // The ISR needs it. A broker that accepts no connections cannot lead, but can still follow.

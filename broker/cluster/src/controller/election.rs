@@ -12,6 +12,7 @@ use crate::metadata::features::{ELIGIBLE_LEADER_REPLICAS, LOG_REPORTS};
 use crate::metadata::metadata_version::STABLE_EPOCH_ON_SHRINK_SINCE;
 use crate::metadata::topics::{LeaderRecovery, NO_LEADER_CHANGE};
 use crate::metadata::{Image, MetadataRecord, NO_LEADER, Partition, ResourceKind, Topic};
+use crate::replication::racks;
 
 /// The inputs of an election that are the same for all partitions, or for all those of a topic.
 #[derive(Clone, Copy)]
@@ -57,6 +58,11 @@ impl Controller {
 }
 
 impl Elector<'_> {
+    /// Whether the ISR spans two racks only with this broker.
+    pub(super) fn is_needed_for_rack(&self, id: i32, isr: &[i32]) -> bool {
+        racks::is_only_outside(id, isr, |it| self.image.brokers.get(&it)?.rack.as_deref())
+    }
+
     /// Applies a topic's overrides. Resolving its whole config would dominate a failover of many topics.
     pub(super) fn for_topic(mut self, topic: &Topic) -> Self {
         let Some(overrides) = self.image.configs.of(ResourceKind::Topic, &topic.name) else { return self };

@@ -32,6 +32,10 @@ fn apply(controller: &mut Controller, records: impl IntoIterator<Item = Metadata
 
 /// The brokers from 1 on take part, and broker 0 is Apache Kafka.
 fn cluster(brokers: i32) -> Controller {
+    cluster_in(brokers, &[])
+}
+
+fn cluster_in(brokers: i32, racks: &[&str]) -> Controller {
     let settings = Settings {
         node_id: 1,
         num_partitions: 1,
@@ -42,8 +46,14 @@ fn cluster(brokers: i32) -> Controller {
     let mut controller = Controller::new("cluster", settings);
     apply(&mut controller, bootstrap::records(FEATURES));
     for broker_id in 0..=brokers {
-        let record =
-            RegisterBrokerRecord { broker_id, broker_epoch: EPOCH, fenced: false, ..Default::default() };
+        let rack = racks.get(broker_id as usize).map(|it| (*it).to_owned());
+        let record = RegisterBrokerRecord {
+            broker_id,
+            broker_epoch: EPOCH,
+            fenced: false,
+            rack,
+            ..Default::default()
+        };
         apply(&mut controller, [MetadataRecord::RegisterBroker(record)]);
         let amendment = controller.add_broker_features(broker_id, &[PEER_HEALTH]);
         apply(&mut controller, amendment.filter(|_| broker_id > 0));
@@ -229,7 +239,16 @@ fn sanctioned(cause: Cause, isr: &[i32], configs: &[(&str, &str)]) -> (Vec<i32>,
 }
 
 fn all_sanctioned(cause: Cause, isrs: &[&[i32]], configs: &[(&str, &str)]) -> (Vec<Vec<i32>>, bool) {
-    let (mut controller, topic_id) = (cluster(4), Uuid::from_u64_pair(7, 7));
+    sanctioned_in(cluster(4), cause, isrs, configs)
+}
+
+fn sanctioned_in(
+    mut controller: Controller,
+    cause: Cause,
+    isrs: &[&[i32]],
+    configs: &[(&str, &str)],
+) -> (Vec<Vec<i32>>, bool) {
+    let topic_id = Uuid::from_u64_pair(7, 7);
     let partition = |(partition_id, isr): (i32, &&[i32])| PartitionRecord {
         topic_id,
         partition_id,
@@ -294,4 +313,13 @@ fn a_sanction_never_weakens_an_isr_for_slowness_and_never_elects_uncleanly() {
         sanctioned(Cause::Silent, &[1], &[("unclean.leader.election.enable", "true")]),
         (vec![1], false)
     );
+}
+
+#[test]
+fn slowness_does_not_confine_an_isr_to_one_rack() {
+    let isr =
+        |cause, racks: &[&str]| sanctioned_in(cluster_in(4, racks), cause, &[&[3, 1, 2]], &[]).0.remove(0);
+    assert_eq!(isr(Cause::Slow, &["a", "b", "a", "a"]), [3, 1, 2]);
+    assert_eq!(isr(Cause::Slow, &["a", "b", "b", "a"]), [3, 2]);
+    assert_eq!(isr(Cause::Silent, &["a", "b", "a", "a"]), [3, 2]);
 }

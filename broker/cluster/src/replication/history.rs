@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::NEVER;
+use super::{NEVER, racks};
 use crate::health::thresholds::{
     COMMON_DELAY_MAX, EVIDENCE_WINDOW, OUTLIER_FACTOR, REPLICA_TICK, SAMPLE_WEIGHT_MAX, micros,
 };
@@ -16,6 +16,8 @@ use crate::health::{Cause, FlapDamper, PauseDetector, UsualDelay};
 #[derive(Debug)]
 pub struct Histories {
     brokers: BTreeMap<i32, History>,
+    /// Of all brokers that have one.
+    racks: BTreeMap<i32, String>,
     tolerance_us: i64,
     pauses: PauseDetector,
     /// How long the fastest ISR members have recently taken, and when that was last sampled.
@@ -55,6 +57,7 @@ impl Histories {
     pub fn new(tolerance_us: i64) -> Self {
         Self {
             brokers: BTreeMap::new(),
+            racks: BTreeMap::new(),
             tolerance_us,
             pauses: PauseDetector::new(REPLICA_TICK),
             common: (0, NEVER),
@@ -67,6 +70,15 @@ impl Histories {
         for (&id, &broker_epoch) in epochs {
             self.brokers.entry(id).or_insert_with(|| History::new(broker_epoch));
         }
+    }
+
+    pub fn set_racks(&mut self, racks: BTreeMap<i32, String>) {
+        self.racks = racks;
+    }
+
+    /// Whether the ISR spans two racks only with this broker.
+    pub fn is_needed_for_rack(&self, id: i32, isr: &[i32]) -> bool {
+        racks::is_only_outside(id, isr, |it| self.racks.get(&it).map(String::as_str))
     }
 
     /// A suspect whose usual delay is unknown is compared with the other replicas alone. Otherwise the

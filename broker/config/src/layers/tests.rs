@@ -127,7 +127,6 @@ fn harmless_setting_without_effect_is_only_a_warning() {
         ("", "ssl.client.auth", "required"),
         ("", "super.users", "User:admin"),
         ("http_listen=:2", "listener.name.http.ssl.keystore.location", "/k"),
-        ("http_listen=:2", "http_login", "true"),
     ] {
         for loaded in from_each_source(base, name, text) {
             let warnings = loaded.unwrap().warnings;

@@ -64,7 +64,7 @@ pub(super) struct Arguments {
     /// and schemas, "latest" or "previous". Can be repeated
     #[arg(long, value_name = "KEY")]
     backup: Vec<Choice>,
-    /// Restore although segments are missing or corrupt
+    /// Restore although segments are missing or corrupt, or another cluster was just restored from this backup
     #[arg(long)]
     force: bool,
     /// Restore although this node would allow requests that the old cluster denied
@@ -118,6 +118,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut output = Output::report();
     report::print(&plan, &target, &mut output)?;
     check_accepted(arguments, &plan, &target)?;
+    if let Some(cluster) = &plan.successor
+        && !(arguments.force || arguments.consent.dry_run || directories.is_interrupted()?)
+    {
+        return Err(Failure::failed(format!(
+            "nothing was restored, because cluster {cluster} has the objects"
+        ))
+        .hint("let this node join that cluster, or take the objects from it with --force"));
+    }
     if until_ms.is_some() || arguments.branch.is_some() {
         warn_of_abandonment(last_write_ms, &mut output)?;
     }

@@ -68,6 +68,8 @@ impl ReplicaTiming {
         let epochs: BTreeMap<i32, i64> = brokers().map(|(id, it)| (*id, it.epoch)).collect();
         let (mut histories, mut reported) = (self.histories.borrow_mut(), self.reported.borrow_mut());
         histories.set_brokers(&epochs);
+        histories
+            .set_racks(image.brokers.iter().filter_map(|(id, it)| Some((*id, it.rack.clone()?))).collect());
         reported.drain(..).for_each(|id| health.set_excluded(id, None));
         for (&id, broker) in brokers() {
             if !broker.is_active() || health.is_sick(id) {
@@ -186,6 +188,7 @@ impl Partition {
         let (cluster, now_us) = (self.log_dir.borrow().cluster(), now_us());
         let timing = cluster.replica_timing();
         (timing.context.health.is_sick(id) || !timing.histories.borrow().admits(id, now_us))
+            && !timing.histories.borrow().is_needed_for_rack(id, leadership.isr())
             && !replica.timing.stopwatch.borrow().needs(id, leadership, self.limits_of(replica), now_us)
     }
 

@@ -54,6 +54,10 @@ impl Directories {
         self.0[0].path.join(ASSIGNMENT_FILE)
     }
 
+    pub(super) fn is_interrupted(&self) -> Result<bool, Failure> {
+        Ok(self.0[0].identity()?.is_some_and(|it| it.starts_with(RESTORE_MARKER.as_bytes())))
+    }
+
     /// Checks that the directories have no data, except that of an interrupted restore.
     pub(super) fn check_unused(&self) -> Result<(), Failure> {
         let first = self.0[0].identity()?.unwrap_or_default();
