@@ -34,6 +34,7 @@ from scenario import eventually
 INTENDED = []
 SETTINGS = ["cores=2", "commit_log_bytes=8388608", "console_writes=true", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1", "super.users=User:ANONYMOUS",
+            "oauth_groups_claim=groups",
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"]
 TIMEOUT_S = 60
 # Objects whose keys are measured too, such as the devices that raised an interrupt during the step.
