@@ -28,6 +28,7 @@ mod bounds;
 mod consumer;
 mod decoder;
 mod offset_option;
+mod pipe;
 mod printer;
 mod reader;
 mod subscription;

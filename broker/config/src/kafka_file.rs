@@ -7,7 +7,7 @@ use settings::setting::SupportLevel;
 use super::broker_settings::{self};
 use super::file::Entry;
 use super::keys::*;
-use super::restrictions::{PROTECTING, Restrictions};
+use super::restrictions::Restrictions;
 use super::values::{Origin, Problem, SettingError, Values, names, nearest};
 use super::{secrets, tiering};
 
@@ -177,7 +177,7 @@ impl Findings {
         };
         let misspelt = self.unknown.iter().filter_map(|Entry { name, text, name_at, .. }| {
             let restriction = restrictions.misspelt(name, text, name_at);
-            restriction.or_else(|| restrictions.misspelt_among(name, PROTECTING.into_iter(), name_at))
+            restriction.or_else(|| restrictions.misspelt_protection(name, name_at))
         });
         self.blockers.iter().filter(applies).map(|blocker| blocker.problem.clone()).chain(misspelt).collect()
     }

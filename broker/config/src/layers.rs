@@ -274,8 +274,7 @@ impl Layers {
         for Entry { name, text, name_at, .. } in &self.unknown_variables {
             let dotted = variables::dotted(name);
             let typo = restrictions.misspelt(&dotted, text, name_at);
-            self.problems
-                .extend(typo.or_else(|| restrictions.misspelt_among(&dotted, values::names(), name_at)));
+            self.problems.extend(typo.or_else(|| restrictions.misspelt_protection(&dotted, name_at)));
             // Otherwise not an error, because Kubernetes sets variables that start with a service's name.
             self.warnings.push(format!("{name} does not match any setting and is ignored"));
         }

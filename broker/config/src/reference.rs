@@ -52,7 +52,7 @@ An Apache Kafka `server.properties` file works too, with [a few exceptions](#fro
 - **Tables.** `[kafka]` and `[node]` may be used to group settings and have no other effect. In TOML a name cannot be both a key and
   a prefix of another key, so these names need quotation marks if both are set: {quoted}.
 - **Errors.** An unknown name, a value of the wrong type and a value out of range are errors, reported with line and column.
-  So is a `MILLSTREAM_` variable that looks like a typo of a setting.
+  Elsewhere, a name that looks like a typo of a setting for data directories, retention or replication is an error too.
 - **Restrictions.** The broker refuses to start if a setting that restricts access would not be enforced and a listener would stay
   open: if its name is misspelled, its listener does not exist, or `listener.name.NAME.ssl.client.auth=required` is set on a listener
   without TLS. Other security settings that no listener can apply cause a warning.

@@ -10,7 +10,7 @@ use strsim::levenshtein;
 
 use super::keys::*;
 use super::listeners::{self, Declared, HTTP};
-use super::values::{Origin, Problem, Scoped, Values};
+use super::values::{self, Origin, Problem, Scoped, Values};
 use super::{broker_settings, groups_claims, roles};
 
 /// The listeners that a setting applies to.
@@ -104,8 +104,11 @@ pub(crate) struct Restrictions<'a> {
     listeners: Vec<Declared>,
 }
 
-/// The settings whose defaults keep fewer records, or fewer copies, than their author may have asked for.
-pub(crate) const PROTECTING: [&str; 8] = [
+/// The settings whose defaults keep records elsewhere, for less time or in fewer copies than was asked for.
+const PROTECTING: [&str; 13] = [
+    "log.dir",
+    "log.dirs",
+    "metadata.log.dir",
     "log.retention.ms",
     "log.retention.minutes",
     "log.retention.hours",
@@ -114,13 +117,9 @@ pub(crate) const PROTECTING: [&str; 8] = [
     "min.insync.replicas",
     "default.replication.factor",
     "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "share.coordinator.state.topic.replication.factor",
 ];
-
-/// Returns the name of which `wrong` is a typo.
-fn intended_by(wrong: &str, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
-    let (edits, name) = names.map(|it| (levenshtein(wrong, &it.replace('_', ".")), it)).min()?;
-    (edits <= if name.len() < 12 { 1 } else { 2 }).then_some(name)
-}
 
 impl<'a> Restrictions<'a> {
     pub(crate) fn new(values: &'a Values, cores: &[Values]) -> Self {
@@ -141,7 +140,10 @@ impl<'a> Restrictions<'a> {
         let is_scoped = name.starts_with("listener");
         let suffixes = name.match_indices('.').filter(|_| is_scoped).map(|(at, _)| &name[at + 1..]);
         let (intended, is_unprefixed) = std::iter::once(name.as_str()).chain(suffixes).find_map(|wrong| {
-            Some((intended_by(wrong, RESTRICTING.iter().map(|it| it.0))?, wrong == name))
+            let near =
+                RESTRICTING.iter().map(|(it, ..)| (levenshtein(wrong, &it.replace('_', ".")), *it)).min();
+            let (_, intended) = near.filter(|(edits, it)| *edits <= if it.len() < 12 { 1 } else { 2 })?;
+            Some((intended, wrong == name))
         })?;
         // The correct spelling wins, unless the other value is known to be stricter.
         let is_ordered = RESTRICTING
@@ -157,14 +159,14 @@ impl<'a> Restrictions<'a> {
         Some(Problem { origin: origin.clone(), message })
     }
 
-    /// Returns an error for an unknown name that looks like a typo of one of `names`, which is not set.
-    pub(crate) fn misspelt_among(
-        &self,
-        name: &str,
-        names: impl Iterator<Item = &'static str>,
-        origin: &Origin,
-    ) -> Option<Problem> {
-        let intended = intended_by(name, names).filter(|it| self.values.given(*it).is_none())?;
+    /// Returns an error for an unknown name that looks like a setting which protects records, and is not set.
+    pub(crate) fn misspelt_protection(&self, name: &str, origin: &Origin) -> Option<Problem> {
+        let is_set = |name: &str| {
+            let given = self.values.given(name).map(|it| &it.origin);
+            !matches!(given, None | Some(Origin::Default(_) | Origin::Dev | Origin::SingleNode))
+        };
+        let intended =
+            values::nearest(name, values::names()).filter(|it| PROTECTING.contains(it) && !is_set(it))?;
         let message = format!("unknown setting that looks like `{intended}`; correct or remove it");
         Some(Problem { origin: origin.clone(), message })
     }

@@ -342,6 +342,12 @@ fn a_typo_does_not_leave_records_to_the_defaults() {
         load_all("", &[], &CommandLine { overrides, ..CommandLine::default() })
     };
     assert!(load("min.insync.replica=2").unwrap_err().to_string().contains("like `min.insync.replicas`"));
+    for typo in ["retention.ms=-1", "cleanup.policy=compact", "log.retention.days=365", "logs.dirs=/data"] {
+        assert!(load(typo).is_err(), "{typo}");
+    }
+    let image = CommandLine { defaults: vec!["log.dirs=/own".to_owned()], ..CommandLine::default() };
+    assert!(load_all("", &[("MILLSTREAM_LOGS_DIRS", "/data")], &image).is_err());
+    assert!(load_all("", &[("MILLSTREAM_NODE_IP", "10.0.0.1")], &image).is_ok());
     assert!(load("min.insync.replica=2 min.insync.replicas=2").is_ok() && load("num.partitons=2").is_ok());
 }
 

@@ -124,8 +124,13 @@ fn replication_factor_warnings(
         Kind::Unknown if sources.command_line.is_offline => "if this is a single node,",
         _ => return Vec::new(),
     };
-    let factors =
-        [DEFAULT_REPLICATION_FACTOR, OFFSETS_TOPIC_REPLICATION_FACTOR].map(|name| (name, values.get(name)));
+    let factors = [
+        DEFAULT_REPLICATION_FACTOR,
+        OFFSETS_TOPIC_REPLICATION_FACTOR,
+        TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+        SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR,
+    ]
+    .map(|name| (name, values.get(name)));
     let unmet = factors.into_iter().filter(|(_, factor)| *factor > 1);
     unmet
         .map(|(name, factor)| format!("`{name}` is {factor}, but {reason} topics that use it are refused"))

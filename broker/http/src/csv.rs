@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use csv::{Terminator, WriterBuilder};
+use csv::{QuoteStyle, Terminator, WriterBuilder};
 use json::Literal;
 use json::text::is_formula;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
@@ -46,7 +46,11 @@ pub(crate) fn from_json(
         }
     }
     columns.sort_by_key(|name| name == ESCAPED_COLUMNS);
-    let mut writer = WriterBuilder::new().terminator(Terminator::CRLF).from_writer(Vec::new());
+    // A spreadsheet may split at these too, and take what follows for a formula.
+    let has_separator = |row: &Row| columns.iter().any(|it| row.cell(it).contains([';', '\t']));
+    let style = if rows.iter().any(has_separator) { QuoteStyle::NonNumeric } else { QuoteStyle::Necessary };
+    let mut writer =
+        WriterBuilder::new().terminator(Terminator::CRLF).quote_style(style).from_writer(Vec::new());
     writer.write_record(&columns).expect("writing to memory does not fail");
     for row in &rows {
         writer.write_record(columns.iter().map(|it| row.cell(it))).expect("every row has all columns");

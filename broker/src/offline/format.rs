@@ -14,7 +14,7 @@ use protocol::ids::Uuid;
 use server::startup::data_dirs::NEW_DISK_MARKER;
 use server::startup::initial_quorum::InitialQuorum;
 use storage::checkpoint::{MetaProperties, parse_meta_properties, print_meta_properties};
-use storage::format::{META_PROPERTIES, TEMP_SUFFIX};
+use storage::format::{META_PROPERTIES, METADATA_LOG, TEMP_SUFFIX};
 
 use crate::process::data_dirs::OWNER_ONLY;
 use crate::process::founding;
@@ -89,9 +89,11 @@ fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure>
         return Err(Failure::failed(text).hint("format the directories one at a time"));
     }
     let (unformatted, cluster_id) = survey(&plan, arguments.ignore_formatted)?;
-    // With its cluster's ID, a directory that has lost only that file gets it back.
-    if cluster_id.is_none() || matches!(plan.quorum, Some(InitialQuorum::Voters(_))) {
-        unformatted.iter().try_for_each(|dir| founding::check_no_data(dir)).map_err(Failure::failed)?;
+    // A member may keep its replicas if it names its cluster, from which it fetches the metadata again.
+    let joins = plan.cluster_id.is_some() && !matches!(plan.quorum, Some(InitialQuorum::Voters(_)));
+    for dir in &unformatted {
+        let checked = if joins { dir.join(METADATA_LOG) } else { (*dir).clone() };
+        founding::check_no_data(dir, &checked).map_err(Failure::failed)?;
     }
     let (cluster_id, node_id) =
         (cluster_id.map_or_else(|| random_id().map(|it| it.to_string()), Ok)?, plan.node_id);

@@ -29,7 +29,7 @@ pub(super) fn is_blank(dir: &Path) -> bool {
 
 /// Checks that the directories of a new cluster may be formatted.
 pub(super) fn check_formattable(config: &Config, dirs: &[PathBuf], id: Option<&str>) -> Result<(), String> {
-    dirs.iter().try_for_each(|dir| check_no_data(dir))?;
+    dirs.iter().try_for_each(|dir| check_no_data(dir, dir))?;
     if config.auto_format || dirs.is_empty() {
         return Ok(());
     }
@@ -42,12 +42,12 @@ pub(super) fn check_formattable(config: &Config, dirs: &[PathBuf], id: Option<&s
     ))
 }
 
-/// Checks that a new cluster would not take over the records in an unformatted directory.
-pub(crate) fn check_no_data(dir: &Path) -> Result<(), String> {
-    let Some(file) = stored_data(dir) else { return Ok(()) };
+/// Checks that the unformatted directory `dir` has no records in `part`, which is itself or below it.
+pub(crate) fn check_no_data(dir: &Path, part: &Path) -> Result<(), String> {
+    let Some(file) = stored_data(part) else { return Ok(()) };
     Err(format!(
-        "{} has no {META_PROPERTIES}, but holds records, as in {}. Restore that file and the metadata log, \
-         or use an empty directory for a new cluster",
+        "{} has no {META_PROPERTIES}, but holds records, as in {}. If it has lost only that file, start the \
+         node with its `cluster_id` set. For a new cluster, use an empty directory",
         dir.display(),
         file.display()
     ))

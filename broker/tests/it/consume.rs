@@ -1,6 +1,8 @@
 //! `millstream consume`: subscriptions, times, and membership of a group.
 
 use std::io::{BufRead, BufReader, Read};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::process::Child;
 use std::thread;
 use std::time::Duration;
@@ -58,6 +60,7 @@ fn consume_fails_where_it_would_print_other_records_than_requested() {
     assert_eq!(it.ok("consume t -e -o 0 --nearest-offset"), "{\"a\":1}\n");
     assert_eq!(it.ok("consume t -e -g g --filter value.a==1"), "{\"a\":1}\n", "nothing was committed");
     assert_eq!(it.ok("consume t -e -g g -o 0"), "", "the offset does not apply");
+    assert_eq!(it.ok("consume t -e --filter value.b==missing"), "{\"a\":1}\n");
     it.ok("consume t -e -g other --filter value.b==1 --allow-absent-fields");
     assert_eq!(it.ok("consume t -e -g other"), "");
 }
@@ -200,4 +203,25 @@ fn committed(client: &mut Client, group: &str) -> usize {
 fn stop(mut process: Child, signal: Signal) -> Option<i32> {
     kill_process(Pid::from_child(&process), signal).unwrap();
     process.wait().unwrap().code()
+}
+
+/// Node.js gives its children sockets in place of pipes.
+#[test]
+fn records_that_a_socket_still_holds_are_not_committed() {
+    let it = Operator::start("consume-socket", &[]);
+    it.broker.stdout_of(&["produce", "t"], "a\nb\n");
+    for is_read in [false, true] {
+        let (mut reader, writer) = UnixStream::pair().unwrap();
+        let mut child = command(binary())
+            .args(["consume", "t", "-g", "g", "-e", "--bootstrap", &it.broker.bootstrap()])
+            .stdout(OwnedFd::from(writer))
+            .spawn()
+            .unwrap();
+        let mut output = vec![0; if is_read { 4 } else { 1 }];
+        reader.read_exact(&mut output).unwrap();
+        assert!(b"a\nb\n".starts_with(&output));
+        drop(reader);
+        assert!(child.wait().unwrap().success());
+    }
+    assert_eq!(it.ok("consume t -g g -e"), "");
 }

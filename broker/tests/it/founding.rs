@@ -77,11 +77,14 @@ fn the_flag_the_variable_and_the_image_found_a_cluster() {
 fn a_misspelt_setting_does_not_select_a_temporary_directory() {
     let directory = TestDir::new("founding-misspelt");
     let file = directory.join("server.properties").display().to_string();
-    fs::write(&file, format!("logs.dirs={}", data_of(&directory))).unwrap();
-    fails(&run(&["config", "check", &file, "--auto-format"], b""), 1, "`log.dirs` is not set");
-    fails(&run(&["format", "--config", &file], b""), 2, "`log.dirs` is not set");
-    let log = broker(&directory, &[], &[&file, "--auto-format"]).expect_refusal();
-    assert!(log.contains("`log.dirs` is not set"), "{log}");
+    for (line, error) in
+        [("logs.dirs=/data", "looks like `log.dirs`"), ("node.id=1", "`log.dirs` is not set")]
+    {
+        fs::write(&file, line).unwrap();
+        fails(&run(&["config", "check", &file, "--auto-format"], b""), 1, error);
+        fails(&run(&["format", "--config", &file], b""), 2, error);
+        assert!(broker(&directory, &[], &[&file, "--auto-format"]).expect_refusal().contains(error));
+    }
 }
 
 #[test]
@@ -94,6 +97,10 @@ fn nothing_formats_over_records() {
     fs::create_dir_all(directory.data().join("orders-0")).unwrap();
     fs::copy(old.data().join(segment), directory.data().join(segment)).unwrap();
     fails(&run(&["format", &data], b""), 1, segment);
+    let old_data = old.data().display().to_string();
+    fails(&run(&["format", &old_data, &data, "--ignore-formatted"], b""), 1, segment);
+    fs::remove_file(old.data().join("meta.properties")).unwrap();
+    fails(&run(&["format", &old_data, "--cluster-id", "MkU3OEVBNTcwNTJENDM2Qg"], b""), 1, "holds records");
     let log = broker(&directory, &[], &["--data-dir", &data, "--auto-format"]).expect_refusal();
     assert!(log.contains(segment) && !directory.data().join("meta.properties").exists(), "{log}");
 }

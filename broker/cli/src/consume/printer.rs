@@ -9,7 +9,6 @@ use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::mem;
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileTypeExt;
 use std::rc::Rc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,8 +16,8 @@ use std::time::{Duration, Instant};
 use client::admin::groups::CommittedOffsets;
 use client::group::Assignment;
 use rustix::event::PollFlags;
-use rustix::io::ioctl_fionread;
 
+use super::pipe::Pipe;
 use super::reader::Consumed;
 use super::template::{Template, escape_from};
 use crate::envelope::{Envelope, Headers, Text};
@@ -43,8 +42,8 @@ pub(super) struct Printer {
     out: File,
     is_file: bool,
     is_terminal: bool,
-    /// Whether the output is a pipe, and a group depends on what is read from it.
-    watches_pipe: bool,
+    /// The output if it is a pipe, and a group depends on what is read from it.
+    pipe: Option<Pipe>,
     write_bytes_max: usize,
     buffer: Vec<u8>,
     /// This and the other positions count the bytes of the whole output.
@@ -90,7 +89,7 @@ impl Printer {
         Self {
             is_file,
             is_terminal: out.is_terminal(),
-            watches_pipe: is_member && kind.is_some_and(|it| it.is_fifo()),
+            pipe: kind.filter(|_| is_member).and_then(Pipe::of),
             out,
             write_bytes_max: if is_member && !is_file { PIPE_BUF } else { usize::MAX },
             buffer: Vec::new(),
@@ -183,7 +182,7 @@ impl Printer {
             self.release_buffer();
         }
         // A pipe that keeps up is asked once per buffer, not once per write.
-        if !self.watches_pipe || !is_ready || self.buffer.is_empty() {
+        if self.pipe.is_none() || !is_ready || self.buffer.is_empty() {
             self.check_delivery();
         }
         Ok(())
@@ -191,8 +190,8 @@ impl Printer {
 
     /// Advances the offsets over what has left the pipe. Bytes of other writers in it only delay that.
     pub(super) fn check_delivery(&mut self) {
-        let asks = self.watches_pipe && !self.marks.is_empty();
-        let held = if asks { ioctl_fionread(&self.out).map_or(usize::MAX, |it| it as usize) } else { 0 };
+        let pipe = self.pipe.filter(|_| !self.marks.is_empty());
+        let held = pipe.map_or(0, |it| it.held_bytes(&self.out).unwrap_or(usize::MAX));
         let count = self.marks_up_to(self.written_bytes.saturating_sub(held));
         for Mark { end, position, .. } in self.marks.drain(..count) {
             self.record_start = end;

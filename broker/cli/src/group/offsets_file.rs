@@ -65,8 +65,9 @@ pub(super) fn unexportable(name: &str) -> Option<&'static str> {
 
 /// Formats a line, with its ending.
 pub(super) fn line(group: Option<&str>, topic: &str, index: i32, offset: i64) -> Vec<u8> {
-    let has_outer_spaces = group.is_some_and(|it| it.trim() != it);
-    let style = if has_outer_spaces { QuoteStyle::NonNumeric } else { QuoteStyle::Necessary };
+    // A spreadsheet may split at a semicolon too, and take what follows for a formula.
+    let needs_quotes = group.is_some_and(|it| it.trim() != it || it.contains(';'));
+    let style = if needs_quotes { QuoteStyle::NonNumeric } else { QuoteStyle::Necessary };
     let mut writer = WriterBuilder::new().quote_style(style).from_writer(Vec::new());
     let (index, offset) = (index.to_string(), offset.to_string());
     let fields = group.into_iter().chain([topic, index.as_str(), offset.as_str()]);

@@ -68,6 +68,7 @@ impl<'a> Parser<'a> {
     }
 
     fn comparison(&mut self) -> Result<Condition, Error> {
+        let known_fields = self.fields.len();
         let (left_at, left) = (self.skip_space().len(), self.operand()?);
         let operator = match OPERATORS.iter().find(|(symbol, _)| self.symbol(symbol)) {
             Some((_, operator)) => *operator,
@@ -83,6 +84,10 @@ impl<'a> Parser<'a> {
             self.interpret(left, operator, &right).map_err(|why| Error { bytes_left: left_at, why })?;
         let right =
             self.interpret(right, operator, &left).map_err(|why| Error { bytes_left: right_at, why })?;
+        if [&left, &right].iter().any(|it| matches!(it, Operand::Literal(Literal::Missing))) {
+            // The author expects records without this field.
+            self.fields.truncate(known_fields);
+        }
         Ok(Condition::Comparison(left, operator, right))
     }
 

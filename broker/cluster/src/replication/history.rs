@@ -77,7 +77,7 @@ impl Histories {
     }
 
     /// Whether the ISR spans two racks only with this broker.
-    pub fn is_needed_for_rack(&self, id: i32, isr: &[i32]) -> bool {
+    pub(super) fn is_needed_for_rack(&self, id: i32, isr: &[i32]) -> bool {
         racks::is_only_outside(id, isr, |it| self.racks.get(&it).map(String::as_str))
     }
 

@@ -22,7 +22,7 @@ pub(super) struct Graph {
 pub(super) type NodeId = usize;
 
 /// A logical type. `digits` are those of a fraction of a second.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Logical {
     Uuid,
     FixedUuid,

@@ -38,18 +38,6 @@ impl Logical {
         matches!(self, Self::Uuid | Self::Decimal { .. } | Self::TimeOfDay { .. })
     }
 
-    /// Whether it accepts every value that was written with this logical type, and gives it the same meaning.
-    pub(super) fn reads(self, written: Option<Self>) -> bool {
-        match (self, written) {
-            (
-                Self::Decimal { precision, scale },
-                Some(Self::Decimal { precision: digits, scale: places }),
-            ) => precision >= digits && scale == places,
-            (_, Some(written)) => self == written,
-            (_, None) => !self.restricts_values(),
-        }
-    }
-
     pub(super) fn check_integer(self, value: i64) -> ReadResult<()> {
         match self {
             Self::TimeOfDay { digits } if !(0..SECONDS_PER_DAY * 10_i64.pow(digits)).contains(&value) => {

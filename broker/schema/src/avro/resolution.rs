@@ -1,5 +1,4 @@
 //! Whether one schema can read all that another can write, by the specification's schema resolution.
-//! Unlike Confluent's registry, it also compares logical types, whose values resolution does not convert.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -55,10 +54,6 @@ impl Resolver<'_> {
                     writer,
                 ))
             }
-            _ if reader.logical.is_some_and(|it| !it.reads(writer.logical)) => {
-                let problem = format_args!("refuses or misreads values of '{writer}'");
-                Ok(self.report("LOGICAL_TYPE_MISMATCH", format_args!("logical type of '{reader}'"), problem))
-            }
             (Kind::Array(reader), Kind::Array(writer)) => self.reads_at("items".into(), *reader, *writer),
             (Kind::Map(reader), Kind::Map(writer)) => self.reads_at("values".into(), *reader, *writer),
             _ if reader.name().is_some() => self.reads_named(reader_id, writer_id),
@@ -75,13 +70,8 @@ impl Resolver<'_> {
 
     fn any_reads(&mut self, branches: &[NodeId], writer_id: NodeId) -> Verdict {
         let (writer, findings_before) = (&self.writer[writer_id], self.findings.len());
-        // A reader promotes a value only if no branch has its type.
-        let graph = self.reader;
-        let has_kind = |branch: &NodeId| discriminant(&graph[*branch].kind) == discriminant(&writer.kind);
-        let promotes = !branches.iter().any(has_kind);
-        self.spend(branches.len())?;
-        for (index, branch) in branches.iter().enumerate().filter(|(_, it)| promotes || has_kind(it)) {
-            if self.matches(&graph[*branch], writer)?
+        for (index, branch) in branches.iter().enumerate() {
+            if self.matches(&self.reader[*branch], writer)?
                 && self.reads_at(index.to_string(), *branch, writer_id)?
             {
                 self.findings.truncate(findings_before);

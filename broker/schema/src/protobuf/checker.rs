@@ -1,8 +1,7 @@
 //! Compatibility by the rules of Confluent's registry: messages and oneofs are matched by name, and fields by
-//! number. It also compares what Confluent does not: the type of a field that enters or leaves a oneof,
-//! merged oneofs, an implicit label, extensions, and the messages of a schema that is only a public import.
+//! number. A field that enters or leaves a oneof counts as another field, so its type is not compared.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 
@@ -22,9 +21,8 @@ pub(super) fn check_reads(reader: &Model, writer: &Model, direction: Direction) 
         checker.report(PACKAGE_CHANGED, "#/");
         return checker.found;
     }
-    let own = writer.messages.iter().filter(|it| !it.is_imported);
-    for written in own.chain(writer.selectable().filter(|it| it.is_imported)).filter(|it| !it.is_map_entry) {
-        match reader.find(&written.full_name).filter(|it| !it.is_imported || written.is_imported) {
+    for written in writer.messages.iter().filter(|it| !it.is_imported && !it.is_map_entry) {
+        match reader.find(&written.full_name).filter(|it| !it.is_imported) {
             Some(read) => checker.enqueue(read, written),
             None => checker.report(MESSAGE_REMOVED, &checker.path(written)),
         }
@@ -55,34 +53,26 @@ impl<'a> Checker<'a> {
 
     fn check_written_fields(&mut self, read: &MessageType, written: &MessageType) {
         let oneofs: HashSet<_> = read.oneofs.iter().collect();
-        for old in written.fields.iter().chain(&written.extensions) {
+        for old in &written.fields {
             let oneof = old.oneof.map(|index| &written.oneofs[index]);
-            let new = read.field(old.number).or_else(|| read.extension(old.number));
-            let removal = match oneof {
-                _ if new.is_some_and(|it| it.oneof.map(|index| &read.oneofs[index]) == oneof) => None,
-                Some(oneof) => oneofs.contains(oneof).then_some(ONEOF_FIELD_REMOVED),
-                None => (old.label == Some(Label::Required)).then_some(REQUIRED_FIELD_REMOVED),
+            let new = read.field(old.number).filter(|it| it.oneof.map(|index| &read.oneofs[index]) == oneof);
+            let violation = match (new, oneof) {
+                (Some(new), _) => self.compare_fields(new, old),
+                (None, Some(oneof)) => oneofs.contains(oneof).then_some(ONEOF_FIELD_REMOVED),
+                (None, None) => (old.label == Some(Label::Required)).then_some(REQUIRED_FIELD_REMOVED),
             };
-            let violation = removal.or_else(|| self.compare_fields(new?, old));
             self.report_field(violation, written, old);
         }
     }
 
     fn check_added_fields(&mut self, read: &MessageType, written: &MessageType) {
-        let oneofs: HashSet<_> = written.oneofs.iter().collect();
-        // For each of the reader's oneofs, the writer's oneof of one of its fields.
-        let mut origins = HashMap::new();
+        let (oneofs, mut entered): (HashSet<_>, _) = (written.oneofs.iter().collect(), HashSet::new());
         for new in &read.fields {
-            let origin = written.field(new.number).map(|old| old.oneof);
-            let violation = match (new.oneof.map(|index| &read.oneofs[index]), origin) {
-                (Some(oneof), Some(None)) if oneofs.contains(oneof) => Some(MOVED_TO_EXISTING_ONEOF),
-                (Some(oneof), Some(origin)) => origins
-                    .insert(oneof, origin)
-                    .is_some_and(|other| origin.is_none() || other != origin)
-                    .then_some(SEVERAL_MOVED_TO_ONEOF),
-                (None, None | Some(Some(_))) => {
-                    (new.label == Some(Label::Required)).then_some(REQUIRED_FIELD_ADDED)
-                }
+            let was_plain = written.field(new.number).is_some_and(|old| old.oneof.is_none());
+            let violation = match (new.oneof.map(|index| &read.oneofs[index]), was_plain) {
+                (Some(oneof), true) if oneofs.contains(oneof) => Some(MOVED_TO_EXISTING_ONEOF),
+                (Some(oneof), true) => (!entered.insert(oneof)).then_some(SEVERAL_MOVED_TO_ONEOF),
+                (None, false) => (new.label == Some(Label::Required)).then_some(REQUIRED_FIELD_ADDED),
                 _ => None,
             };
             self.report_field(violation, read, new);
@@ -98,12 +88,7 @@ impl<'a> Checker<'a> {
                 .find_map(|(new, old)| self.compare_types(new.kind, old.kind)),
             (None, None) => self.compare_types(new.kind, old.kind).or_else(|| {
                 let is_numeric = matches!(new.kind, Kind::Scalar(scalar) if encoding(scalar) != Type::Bytes);
-                // A single number cannot be read from a packed list.
-                let differs = match new.label {
-                    Some(label) => old.label? != label,
-                    None => old.label? == Label::Repeated,
-                };
-                (is_numeric && differs).then_some(LABEL_CHANGED)
+                (is_numeric && new.label? != old.label?).then_some(LABEL_CHANGED)
             }),
             _ => Some(KIND_CHANGED),
         }

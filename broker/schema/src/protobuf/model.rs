@@ -99,16 +99,6 @@ impl Model {
         first.into_iter().chain(second.filter(|_| second != first)).map(|position| &self.messages[position])
     }
 
-    /// All messages that indexes can select. They are imported if the schema is only a public import.
-    pub(super) fn selectable(&self) -> impl Iterator<Item = &MessageType> {
-        let mut pending = self.top_level.declared.clone();
-        std::iter::from_fn(move || {
-            let message = &self.messages[pending.pop()?];
-            pending.extend(&message.children.declared);
-            Some(message)
-        })
-    }
-
     /// `name` is a full name, or relative to the package.
     pub(super) fn indexes(&self, name: &str) -> Option<Vec<u32>> {
         let target =

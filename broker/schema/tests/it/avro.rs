@@ -44,19 +44,7 @@ fn texts_are_those_recorded() {
 
 #[test]
 fn verdicts_are_those_recorded() {
-    cases::check_compatibility(
-        Format::Avro,
-        &cases::fixture("avro.jsonl"),
-        &[
-            "timestamp-millis to timestamp-micros, backward",
-            "timestamp-millis to timestamp-micros, forward",
-            "string to uuid, backward",
-            "decimal scale changed, backward",
-            "decimal scale changed, forward",
-            "decimal precision raised, forward",
-            "decimal to bytes, forward",
-        ],
-    );
+    cases::check_compatibility(Format::Avro, &cases::fixture("avro.jsonl"), &[]);
 }
 
 #[test]
@@ -122,14 +110,6 @@ fn a_branch_that_was_passed_over_is_still_incompatible_elsewhere() {
     let reader = |second| parse(&record("R", &[branches.clone(), second]));
     assert!(findings(&reader(json!("b.L")), &writer).is_empty());
     assert_eq!(findings(&reader(json!("a.L")), &writer), ["TYPE_MISMATCH"]);
-}
-
-#[test]
-fn a_union_does_not_hide_a_changed_logical_type() {
-    let time = |unit| json!({"type": "long", "logicalType": format!("timestamp-{unit}")});
-    let reader = parse(&json!(["null", "double", time("micros")]));
-    assert!(findings(&reader, &parse(&json!(["null", "int", time("micros")]))).is_empty());
-    assert_eq!(findings(&reader, &parse(&time("millis"))), ["LOGICAL_TYPE_MISMATCH", "MISSING_UNION_BRANCH"]);
 }
 
 #[test]

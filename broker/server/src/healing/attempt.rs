@@ -99,7 +99,7 @@ impl Healer {
         };
         let history = &partition.history;
         if history.is_awaiting_repair() || history.is_truncating() {
-            return Verdict::Blocked(None, Obstacle::Busy);
+            return Verdict::Blocked(known, Obstacle::Busy);
         }
         if partition.log_dir().health.hangs() {
             return Verdict::Blocked(None, Obstacle::Unsettled);

@@ -13,7 +13,7 @@ use reactor::timeout::with_timeout;
 use storage::disk::{Class, LocalFuture};
 
 use super::Replication;
-use crate::metadata::handovers::{CATCH_UP_MAX, HOLD_MAX};
+use crate::metadata::handovers::{CATCH_UP_MAX, DEMOTION_MAX, HOLD_MAX};
 use crate::partition::Partition;
 use crate::placement::PartitionId;
 
@@ -59,6 +59,17 @@ impl Replication {
             drop(guard);
         };
         host().spawn(Class::Append, Box::pin(stepping_down));
+    }
+
+    /// Waits until the ISR has what this leader has acknowledged, or for a bounded time. Writes continue.
+    pub(super) async fn await_replication(&self, partition: &Partition) {
+        let replicating = async {
+            self.lease.borrow_mut().suspend();
+            while !catch_up(|| !partition.has_unreplicated_acks()).await {
+                self.lease.borrow_mut().suspend();
+            }
+        };
+        with_timeout(DEMOTION_MAX, replicating).await;
     }
 
     /// Resolves to false if the ISR has not caught up in time.

@@ -98,6 +98,10 @@ impl Repair {
         } else {
             tracing::warn!(partition = %dir, "the replica is corrupt and is taken offline; its files are kept until another broker leads");
         }
+        if cause != Replaced::Unusable && self.partition.check_leader().is_ok() {
+            // The controller's handover is too short for a distant follower.
+            self.replication.await_replication(&self.partition).await;
+        }
         if is_new {
             self.assign(Uuid::from_random(Uuid::from_u64_pair(host().random(), host().random()).0)).await?;
         }

@@ -162,14 +162,13 @@ fn a_replica_that_holds_writes_up_is_removed() {
 }
 
 #[test]
-fn an_isr_is_not_confined_to_one_rack() {
+fn only_a_stall_confines_an_isr_to_one_rack() {
     let racks =
         |names: [&str; 3]| Run::with(|it| it.set_racks((1..).zip(names.map(str::to_owned)).collect()));
-    for delay in [FROZEN, SLOW] {
-        assert_eq!(racks(["a", "a", "b"]).proposals(delay), "");
-        for names in [["a", "b", "b"], ["a", "b", "c"], ["a", "a", "a"]] {
-            assert_eq!(racks(names).proposals(delay), Run::default().proposals(delay), "{names:?}");
-        }
+    assert_eq!(racks(["a", "a", "b"]).proposals(SLOW), "");
+    assert_eq!(racks(["a", "a", "b"]).proposals(FROZEN), Run::default().proposals(FROZEN));
+    for names in [["a", "b", "b"], ["a", "b", "c"], ["a", "a", "a"]] {
+        assert_eq!(racks(names).proposals(SLOW), Run::default().proposals(SLOW), "{names:?}");
     }
 }
 

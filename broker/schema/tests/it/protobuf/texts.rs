@@ -6,43 +6,7 @@ use super::*;
 
 #[test]
 fn recorded_verdicts_agree() {
-    cases::check_compatibility(
-        Format::Protobuf,
-        &cases::fixture("protobuf.jsonl"),
-        &[
-            "int32 without label to repeated, forward",
-            "one field moved into a new oneof and its type changed, backward",
-            "one field moved into a new oneof and its type changed, forward",
-        ],
-    );
-}
-
-#[test]
-fn what_confluent_does_not_compare_is_compared() {
-    let kinds = |old: &Schema, new: &Schema| {
-        Vec::from_iter(
-            new.incompatibilities(old, Direction::Backward, Policy::Strict).iter().map(|it| it.kind),
-        )
-    };
-    let extended = |kind| format!("extensions 5 to 9; extend M {{ optional {kind} e = 5; }}");
-    for (old, new, expected) in [
-        ("oneof x { string a = 1; }", "oneof y { int32 a = 1; }", "FIELD_SCALAR_KIND_CHANGED"),
-        (
-            "oneof x { string a = 1; } oneof y { string b = 2; }",
-            "oneof x { string a = 1; string b = 2; }",
-            "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
-        ),
-        (&extended("string"), &extended("int32"), "FIELD_SCALAR_KIND_CHANGED"),
-        (&extended("string"), "optional int32 e = 5;", "FIELD_SCALAR_KIND_CHANGED"),
-    ] {
-        let [old, new] = [old, new].map(|it| parse(&format!("message M {{ {it} }}")));
-        assert_eq!([kinds(&old, &old), kinds(&old, &new)], [vec![], vec![expected]]);
-    }
-    let [old, new] = ["string", "int32"].map(|kind| {
-        let imported = proto3(&format!("message M {{ message N {{ {kind} a = 1; }} }}"));
-        cases::parse(Format::Protobuf, &proto3("import public \"m\";"), &[("m", &imported)]).unwrap()
-    });
-    assert_eq!([kinds(&old, &old), kinds(&old, &new)], [vec![], vec!["FIELD_SCALAR_KIND_CHANGED"]]);
+    cases::check_compatibility(Format::Protobuf, &cases::fixture("protobuf.jsonl"), &[]);
 }
 
 #[test]

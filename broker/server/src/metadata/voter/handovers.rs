@@ -24,7 +24,7 @@ pub(in crate::metadata) const RESPONSE_MAX: Duration =
 pub(crate) const HOLD_MAX: Duration = RESPONSE_MAX.saturating_mul(2);
 /// How long the controller waits for a broker that it demotes. Nothing else waits, and writes continue. It is as long
 /// as Kafka lets a follower lag.
-const DEMOTION_MAX: Duration = Duration::from_secs(30);
+pub(crate) const DEMOTION_MAX: Duration = Duration::from_secs(30);
 /// How long a poll waits.
 pub(crate) const POLL_MAX: Duration = Duration::from_secs(10);
 

@@ -188,7 +188,6 @@ impl Partition {
         let (cluster, now_us) = (self.log_dir.borrow().cluster(), now_us());
         let timing = cluster.replica_timing();
         (timing.context.health.is_sick(id) || !timing.histories.borrow().admits(id, now_us))
-            && !timing.histories.borrow().is_needed_for_rack(id, leadership.isr())
             && !replica.timing.stopwatch.borrow().needs(id, leadership, self.limits_of(replica), now_us)
     }
 

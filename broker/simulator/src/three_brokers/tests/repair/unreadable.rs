@@ -29,7 +29,7 @@ fn a_leader_that_may_not_read_a_segment_steps_down_and_repairs_it_in_place() {
     let counts =
         ["for another leader", "repaired damaged", "replicating it again"].map(|it| count(&lines, &[it]));
     assert_eq!(counts, [1, 1, 0], "{lines}");
-    assert!(run.metadata().partitions().all(|(_, it)| it.leader != 1));
+    assert_ne!(run.metadata().leader_of(TOPIC), 1);
     assert!(!run.nodes[0].disk.is_unreadable(FIRST_SEGMENT));
     assert_healed(&mut run);
 }
