@@ -46,7 +46,7 @@ impl CoreLease {
             self.topics_expire_ns = now_ns + TOPICS_INTERVAL.as_nanos() as u64;
         }
         if is_demoted {
-            self.suspend();
+            self.lease.suspend(now_ns);
         }
         self.lease.renew(tick, now_ns);
         let lapse = self.lease.lapsed_for(now_ns);
