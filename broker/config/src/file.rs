@@ -273,7 +273,6 @@ mod tests {
         assert_eq!(is_properties("server.properties", "node.id=1"), Ok(true));
         assert_eq!(is_properties("server.conf", properties), Ok(true));
         assert_eq!(is_properties("server.conf", "log.dirs='/a'"), Ok(false));
-        assert!(is_properties("server.properties", "\n").unwrap_err()[0].message.contains("is empty"));
         assert_eq!(is_properties("broker.toml", ""), Ok(false));
         let problems = is_properties("broker.toml", properties).unwrap_err();
         assert!(problems[0].message.ends_with("give it the extension .properties"), "{problems:?}");

@@ -306,7 +306,10 @@ impl Layers {
             return self.warnings.push(finding);
         }
         let message = format!("{finding}. To start without that data, set MILLSTREAM_AUTO_FORMAT=true");
-        self.problems.push(self.values.problem(LOG_DIRS, message));
+        self.problems.push(self.values.problem(
+            if self.values.given(LOG_DIR).is_some() { LOG_DIR.name } else { LOG_DIRS.name },
+            message,
+        ));
     }
 
     /// Sets `node.id` from the older `broker.id`, unless it is set.

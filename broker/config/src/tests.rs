@@ -13,7 +13,7 @@ pub(crate) fn load_all(
     command_line: &CommandLine,
 ) -> Result<Config, ConfigError> {
     Config::load(&Sources {
-        file: Some(("broker.toml", file.as_bytes())),
+        file: (!file.is_empty()).then_some(("broker.toml", file.as_bytes())),
         environment: environment
             .iter()
             .map(|(name, text)| ((*name).to_owned(), (*text).to_owned()))
@@ -39,7 +39,7 @@ fn set(settings: &[&str]) -> CommandLine {
 }
 
 #[test]
-fn empty_file_yields_kafkas_defaults_for_a_single_node() {
+fn no_file_yields_kafkas_defaults_for_a_single_node() {
     let config = load("");
     assert_eq!(config.node_id, 1);
     assert_eq!(config.log_dirs, [PathBuf::from("/tmp/kafka-logs")]);
@@ -347,7 +347,8 @@ fn a_typo_does_not_leave_records_to_the_defaults() {
     }
     let image = CommandLine { defaults: vec!["log.dirs=/own".to_owned()], ..CommandLine::default() };
     assert!(load_all("", &[("MILLSTREAM_LOGS_DIRS", "/data")], &image).is_err());
-    assert!(load_all("", &[("MILLSTREAM_NODE_IP", "10.0.0.1")], &image).is_ok());
+    load_all("", &[("MILLSTREAM_NODE_IP", "10.0.0.1"), ("MILLSTREAM_TMP_DIR", "/tmp")], &image).unwrap();
+    load("logs.dir=/logs log.dirs=/data").unwrap();
     assert!(load("min.insync.replica=2 min.insync.replicas=2").is_ok() && load("num.partitons=2").is_ok());
 }
 
@@ -399,7 +400,7 @@ fn inconsistent_share_and_streams_settings_only_warn() {
 #[test]
 fn the_share_state_topic_fits_the_cluster() {
     let three = "share.coordinator.state.topic.replication.factor = 3";
-    assert_eq!(load(three).share_state.topic.replication_factor, 1, "on a single node");
+    assert_eq!(load(three).share_state.topic.replication_factor, 3, "also on a single node");
     let small = format!("{MEMBER}\noffsets.topic.replication.factor = 1");
     for (file, brokers, factor, min_isr) in [
         ("", 2, 2, "1"),

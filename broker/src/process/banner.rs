@@ -146,7 +146,7 @@ mod tests {
         let settings = settings.iter().map(|it| (*it).to_owned()).collect();
         let command_line = CommandLine { settings, ..CommandLine::default() };
         let sources = Sources {
-            file: Some(("broker.toml", file.as_bytes())),
+            file: (!file.is_empty()).then_some(("broker.toml", file.as_bytes())),
             environment: Vec::new(),
             command_line: &command_line,
             cpus: 2,

@@ -31,7 +31,7 @@ from kill_nine import QUIET
 from scenario import eventually
 
 # Tuples of a step's pattern, its difference's pattern and the reason. docs/changelog.md must describe each.
-INTENDED = []
+INTENDED = [("tty acl remove --topic orders", "exit code: 0 -> 1", "without a principal, it prompts")]
 SETTINGS = ["cores=2", "commit_log_bytes=8388608", "console_writes=true", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1", "super.users=User:ANONYMOUS",
             "oauth_groups_claim=groups",

@@ -9,7 +9,7 @@
 # SERIAL=1   run one broker configuration at a time instead of three
 #
 # Needs Python 3 and zstd.
-# Running brokers must have the settings in `no_delays`. Cases that need other settings are then left out.
+# Running brokers must have `no_delays` and `streams_delay`. Cases that need other settings are then left out.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 interop=$here/../interop
@@ -20,6 +20,8 @@ patterns=("$@")
 
 # Groups rebalance without delay, so that responses do not depend on the timing of requests.
 no_delays=(group.initial.rebalance.delay.ms=0 group.consumer.assignment.interval.ms=0)
+# Kafka's default, which `--dev` would change on one side only.
+streams_delay=group.streams.initial.rebalance.delay.ms=3000
 
 starter=broker.sh
 if [ -z "${BOOTSTRAP:-}${MILLSTREAM_BIN:-}" ]; then
@@ -50,7 +52,7 @@ start_node() {
 # SETTINGS are key=value words. Two keys are not broker settings: brokers=N makes each side a cluster of N, and
 # fill=FILE has that case file write data to Kafka, of which the broker under test starts with a copy.
 start_brokers() {
-  local dir=$1 settings=("${no_delays[@]}") word fill= brokers= port
+  local dir=$1 settings=("${no_delays[@]}" "$streams_delay") word fill= brokers= port
   oracle=${ORACLE:-} broker=${BOOTSTRAP:-}
   for word in $2; do
     case $word in fill=*) fill=${word#fill=} ;; brokers=*) brokers=${word#brokers=} ;; *) settings+=("$word") ;; esac

@@ -84,8 +84,9 @@ impl<'a> Parser<'a> {
             self.interpret(left, operator, &right).map_err(|why| Error { bytes_left: left_at, why })?;
         let right =
             self.interpret(right, operator, &left).map_err(|why| Error { bytes_left: right_at, why })?;
-        if [&left, &right].iter().any(|it| matches!(it, Operand::Literal(Literal::Missing))) {
-            // The author expects records without this field.
+        let is_missing = |it: &Operand| matches!(it, Operand::Literal(Literal::Missing));
+        if operator == Operator::Equal && (is_missing(&left) || is_missing(&right)) {
+            // The author asks for records without this field.
             self.fields.truncate(known_fields);
         }
         Ok(Condition::Comparison(left, operator, right))

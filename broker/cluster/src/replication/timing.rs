@@ -124,7 +124,7 @@ impl Stopwatch {
         if leadership.proposed.is_some() || was_refused || leadership.isr.len() <= needed {
             return None;
         }
-        let mut spare = self.members().filter(|it| !histories.is_needed_for_rack(it.id, &leadership.isr));
+        let is_spare = |it: &&Replica| !histories.is_needed_for_rack(it.id, &leadership.isr);
         let stalled = self.members().find(|it| {
             let is_leader = it.id == leadership.node_id;
             let stall_us = if is_leader { micros(LEADER_STALL) } else { micros(FOLLOWER_STALL) };
@@ -132,7 +132,10 @@ impl Stopwatch {
         });
         let (broker_id, cause) = match stalled {
             Some(replica) => (replica.id, Cause::StalledReplica),
-            None => (spare.find(|it| self.is_slow(it, needed, histories, now_us))?.id, Cause::SlowReplica),
+            None => (
+                self.members().filter(is_spare).find(|it| self.is_slow(it, needed, histories, now_us))?.id,
+                Cause::SlowReplica,
+            ),
         };
         if cause == Cause::StalledReplica {
             histories.get_mut(broker_id)?.record_stall(now_us);

@@ -8,7 +8,7 @@ fn load(content: &[u8], set: &[&str]) -> Result<Config, String> {
     let settings = set.iter().map(|it| (*it).to_owned()).collect();
     let command_line = CommandLine { settings, ..CommandLine::default() };
     let sources = Sources {
-        file: Some(("server.properties", content)),
+        file: (!content.is_empty()).then_some(("server.properties", content)),
         environment: Vec::new(),
         command_line: &command_line,
         cpus: 2,

@@ -278,6 +278,8 @@ fn image_switches_kafka_variables_on_and_has_the_weakest_defaults() {
         ("", &["MILLSTREAM_LOG_DIRS=/a"], "/a"),
         ("", &[IMAGE, "KAFKA_LOG_DIRS=/a"], "/a"),
     ] {
+        assert_eq!(load_with(file, environment, &flags).is_ok(), dir == "/volume");
+        let flags = CommandLine { auto_format: Some(true), ..flags.clone() };
         let config = load_with(file, environment, &flags).unwrap();
         assert_eq!(config.log_dirs, [PathBuf::from(dir)]);
         assert_eq!(config.warnings.len(), usize::from(dir != "/volume"), "the volume holds data");

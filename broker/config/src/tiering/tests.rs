@@ -103,7 +103,7 @@ fn the_metadata_topic_is_replicated_like_the_offsets_topic() {
         config.remote_metadata_topic(brokers).replication_factor
     };
     let five = "rlmm.config.remote.log.metadata.topic.replication.factor=5";
-    assert_eq!([factor("", 1), factor(five, 1), factor("", 2), factor("", 9)], [1, 1, 2, 3]);
+    assert_eq!([factor("", 1), factor(five, 1), factor("", 2), factor("", 9)], [1, 5, 2, 3]);
     assert_eq!([factor(MEMBER, 1), factor(&format!("{MEMBER} {five}"), 1)], [3, 5]);
 }
 

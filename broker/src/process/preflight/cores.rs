@@ -135,7 +135,7 @@ mod tests {
 
     fn load(file: &str) -> Config {
         let sources = Sources {
-            file: Some(("broker.toml", file.as_bytes())),
+            file: (!file.is_empty()).then_some(("broker.toml", file.as_bytes())),
             environment: Vec::new(),
             command_line: &CommandLine::default(),
             cpus: 2,

@@ -8,6 +8,9 @@ use crate::compatibility::Policy;
 use crate::json_schema::budget::{Abort, Budget};
 use crate::json_schema::graph::{Graph, Node, NodeId};
 
+pub(super) const ADDED: &str = "has a constraint that is not in";
+pub(super) const STRICTER: &str = "is stricter than";
+
 pub(super) struct Comparison<'a, 'b> {
     pub pair: Pair,
     pub reader: &'a Graph,
@@ -91,4 +94,19 @@ impl<'a> Comparison<'a, '_> {
     pub(super) fn reject(&mut self, path: impl Display, kind: &'static str, what: &'static str) {
         self.problems.push((path.to_string(), Problem::Change(kind, what)));
     }
+}
+
+/// The first subschema of `patternProperties` that applies to a name.
+pub(super) fn pattern_property(
+    graph: &Graph,
+    node: &Node,
+    name: &str,
+    budget: &mut Budget<'_>,
+) -> Result<Option<NodeId>, Abort> {
+    for &(pattern, id) in &node.object.patterns {
+        if graph.patterns.is_match(pattern, name, budget.cancellation)? {
+            return Ok(Some(id));
+        }
+    }
+    Ok(None)
 }

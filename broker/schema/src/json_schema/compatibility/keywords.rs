@@ -4,11 +4,11 @@ use std::cmp::Ordering::{self, Greater, Less};
 
 use serde_json::Number;
 
-use super::comparison::Comparison;
+use super::comparison::{ADDED, Comparison, STRICTER, pattern_property};
 use super::{unanalyzed, unevaluated};
 use crate::compatibility::Policy;
-use crate::json_schema::budget::{Abort, BYTES_PER_STEP, Budget};
-use crate::json_schema::graph::{Graph, Node, NodeId};
+use crate::json_schema::budget::{Abort, BYTES_PER_STEP};
+use crate::json_schema::graph::NodeId;
 use crate::json_schema::type_names::JsonType;
 
 pub(super) fn compare(it: &mut Comparison<'_, '_>, kind: JsonType) -> Result<(), Abort> {
@@ -180,21 +180,6 @@ fn compare_removed_property(it: &mut Comparison<'_, '_>, name: &str, written: No
     Ok(())
 }
 
-/// The first subschema of `patternProperties` that applies to a name.
-pub(super) fn pattern_property(
-    graph: &Graph,
-    node: &Node,
-    name: &str,
-    budget: &mut Budget<'_>,
-) -> Result<Option<NodeId>, Abort> {
-    for &(pattern, id) in &node.object.patterns {
-        if graph.patterns.is_match(pattern, name, budget.cancellation)? {
-            return Ok(Some(id));
-        }
-    }
-    Ok(None)
-}
-
 fn compare_dependencies(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
     let (reader, writer) = it.nodes();
     it.budget.spend(reader.weight + writer.weight)?;
@@ -237,9 +222,6 @@ fn is_multiple(number: &Number, divisor: &Number) -> bool {
     let quotient = number.as_f64().zip(divisor.as_f64()).map(|(number, divisor)| number / divisor);
     quotient.is_some_and(|it| (it - it.round()).abs() < it * 4.0 * f64::EPSILON)
 }
-
-pub(super) const ADDED: &str = "has a constraint that is not in";
-pub(super) const STRICTER: &str = "is stricter than";
 
 /// A keyword, the direction that tightens it, and the kinds of incompatibility for adding and tightening it.
 type Bound = (&'static str, Ordering, &'static str, &'static str);

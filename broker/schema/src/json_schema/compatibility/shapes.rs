@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::comparison::Comparison;
+use super::comparison::{ADDED, Comparison};
 use super::matching::find_unmatched;
 use super::term::{Facet, Operand, Pair, Term};
 use super::{keywords, unanalyzed, unevaluated};
@@ -183,11 +183,11 @@ fn compare_values(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
 
 fn reject_type(it: &mut Comparison<'_, '_>) {
     let (keyword, what) = match it.pair.reader.facet {
-        Facet::Enum => ("enum", keywords::ADDED),
-        Facet::Const => ("const", keywords::ADDED),
-        Facet::Not => ("not", keywords::ADDED),
-        Facet::Conditional => ("if", keywords::ADDED),
-        Facet::Keywords(_) | Facet::Dynamic(_) => ("", keywords::ADDED),
+        Facet::Enum => ("enum", ADDED),
+        Facet::Const => ("const", ADDED),
+        Facet::Not => ("not", ADDED),
+        Facet::Conditional => ("if", ADDED),
+        Facet::Keywords(_) | Facet::Dynamic(_) => ("", ADDED),
         _ => ("", "does not accept the type of"),
     };
     it.reject(keyword, "TYPE_CHANGED", what);

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::comparison::Comparison;
-use super::keywords::{ADDED, STRICTER};
+use super::comparison::{ADDED, Comparison, STRICTER};
 use super::term::{Facet, Term};
 use super::unevaluated;
 use crate::json_schema::budget::{Abort, BYTES_PER_STEP};

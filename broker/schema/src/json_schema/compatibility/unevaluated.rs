@@ -3,8 +3,7 @@
 
 use std::collections::HashSet;
 
-use super::comparison::Comparison;
-use super::keywords::pattern_property;
+use super::comparison::{Comparison, pattern_property};
 use super::term::{Facet, Term};
 use crate::compatibility::Policy;
 use crate::json_schema::budget::Abort;
