@@ -131,7 +131,10 @@ fn dynamic_configs_are_shown_and_changed() {
     let listing: Value = serde_json::from_str(&listing).unwrap();
     assert_eq!(
         listing["settings"],
-        serde_json::json!([{"name": "consumer.session.timeout.ms", "value": "50000", "source": "group", "sensitive": false}])
+        serde_json::json!([
+            {"name": "consumer.session.timeout.ms", "value": "50000", "source": "group", "sensitive": false},
+            {"name": "streams.initial.rebalance.delay.ms", "value": "0", "source": "broker, static", "sensitive": false},
+        ])
     );
     broker.stdout_of(&["config", "set", "broker", "all", "message.max.bytes=2000000"], "");
     let all = broker.stdout_of(&["config", "get", "broker", "all"], "");

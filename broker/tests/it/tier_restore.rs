@@ -309,9 +309,9 @@ fn a_backup_of_the_disks_waits_for_a_decision_that_can_be_undone() {
     fails(&other.tier("restore --yes --as-of 2020-01-01"), 1, "--as-of");
     for _ in 0..3 {
         let repeated = Node::new(1, &bucket, "");
-        assert!(repeated.restore("").contains("orders\t0\t0\t3\t"));
+        assert!(repeated.restore("--force").contains("orders\t0\t0\t3\t"));
     }
-    assert!(other.restore(&format!("--as-of {before_ms}")).contains("undoes that"));
+    assert!(other.restore(&format!("--force --as-of {before_ms}")).contains("undoes that"));
     let other = other.started();
     assert_eq!(other.committed_values("orders"), "a b c d e f ");
     other.await_plan(&["orders\t0\t0\t6\t"]);

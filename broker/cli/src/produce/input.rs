@@ -110,7 +110,7 @@ impl Input {
             self.line.drain(..BYTE_ORDER_MARK.len());
         }
         // Kafka: the console producer also strips the carriage return.
-        for ending in [b'\n', b'\r'] {
+        for ending in *b"\n\r" {
             self.line.pop_if(|last| *last == ending);
         }
         // Kafka ends a line at any carriage return, while kcat sends it.

@@ -82,7 +82,7 @@ fn with_a_broker_down_results_are_partial_and_the_worst_comes_first() {
     for path in ["groups", "transactions", "transactions/hanging"] {
         api.fails("GET", &format!("/v1/{path}?format=csv"), &Value::Null, 409, "would be incomplete");
     }
-    assert_eq!(api.get("/v1/topics?format=csv").text().matches(",\"[3]\"").count(), 3);
+    assert_eq!(api.get("/v1/topics?format=csv").text().matches(",[3]").count(), 3);
 }
 
 #[test]

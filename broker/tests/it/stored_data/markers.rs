@@ -7,7 +7,6 @@ use std::time::Duration;
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
 use storage::format::{GAPS, SCRUB, SegmentFile, segment_file_name};
-use test_broker::commands::fails;
 use test_broker::server::Server;
 use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
@@ -16,7 +15,7 @@ use test_support::wire::{Wire, batch_of};
 use super::contents::{append, create};
 use super::{extract, old_broker, pack};
 
-const SETTINGS: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\ncores = 1\nlog.retention.ms = -1\n";
+const SETTINGS: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\ncores = 1\nlog.initial.task.delay.ms = 0\n";
 /// Each has four segments of one batch. The first two lack the second segment.
 const TOPICS: [&str; 3] = ["all-gaps", "one-gap", "damaged"];
 static VALUE: [u8; 600_000] = [7; _];
@@ -57,9 +56,19 @@ fn on_demand_fixtures_are_generated() {
         (0..4).for_each(|offset| append(&mut wire, topic, 0, &batch_of(Codec::None, &VALUE), offset));
     }
     assert!(broker.stop().success());
-    damage(&directory.data());
+    remove_segments(&directory.data());
+    // A broker that rebuilds its catalogue reads every segment, and would find the damage before a scrub does.
     broker.start_again();
-    fails(&broker.run(&["log", "scrub"], b""), 1, DAMAGE);
+    let mut wire = Wire::connect(broker.address());
+    for topic in TOPICS {
+        wire.fetch(topic, 0, 0, 1);
+    }
+    assert!(broker.stop().success());
+    flip_a_bit(&directory.data().join("damaged-0").join(segment_file_name(1, SegmentFile::Log)));
+    broker.start_again();
+    wait_until(Duration::from_secs(60), "a scrub finds the damage", || {
+        broker.run(&["log", "scrub"], b"").err.contains(DAMAGE)
+    });
     wait_until(Duration::from_secs(60), "the progress is saved", || {
         fs::read_to_string(directory.data().join(SCRUB)).is_ok_and(|it| it.contains("damaged"))
     });
@@ -67,7 +76,7 @@ fn on_demand_fixtures_are_generated() {
     pack("new-markers", &directory);
 }
 
-fn damage(data: &Path) {
+fn remove_segments(data: &Path) {
     let file = |topic: &str, name: &str| data.join(format!("{topic}-0/{name}"));
     for (topic, marker) in TOPICS.into_iter().zip([GAPS, "millstream-gap-1-1"]) {
         for kind in [SegmentFile::Log, SegmentFile::OffsetIndex, SegmentFile::TimeIndex] {
@@ -76,8 +85,10 @@ fn damage(data: &Path) {
         fs::write(file(topic, marker), "").unwrap();
     }
     fs::remove_file(data.join(storage::catalogue::file_name(0))).unwrap();
-    let segment = file("damaged", &segment_file_name(1, SegmentFile::Log));
-    let mut bytes = fs::read(&segment).unwrap();
+}
+
+fn flip_a_bit(segment: &Path) {
+    let mut bytes = fs::read(segment).unwrap();
     bytes[1000] ^= 1;
     fs::write(segment, bytes).unwrap();
 }

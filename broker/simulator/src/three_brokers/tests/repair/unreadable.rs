@@ -37,7 +37,8 @@ fn a_leader_that_may_not_read_a_segment_steps_down_and_repairs_it_in_place() {
 #[test]
 #[ignore = "slow"]
 fn what_cannot_be_checked_or_replaced_is_fetched_again_in_full() {
-    let harms: [(i64, fn(&MemoryDisk)); 4] = [
+    type Harm = fn(&MemoryDisk);
+    let harms: [(i64, Harm); 4] = [
         (2, |disk| {
             let files =
                 disk.paths().into_iter().filter(|it| it.starts_with(SECOND_SEGMENT.trim_end_matches("log")));
