@@ -307,7 +307,7 @@ impl Layers {
         }
         let message = format!("{finding}. To start without that data, set MILLSTREAM_AUTO_FORMAT=true");
         self.problems.push(self.values.problem(
-            if self.values.given(LOG_DIR).is_some() { LOG_DIR.name } else { LOG_DIRS.name },
+            if self.values.get(LOG_DIRS).is_some() { LOG_DIRS.name } else { LOG_DIR.name },
             message,
         ));
     }

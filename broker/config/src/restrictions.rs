@@ -169,7 +169,9 @@ impl<'a> Restrictions<'a> {
             values::nearest(name, values::names()).filter(|it| PROTECTING.contains(it) && !is_set(it))?;
         // Many unrelated names end in `.dir`.
         let has_dirs = is_set(LOG_DIRS.name) || is_set(LOG_DIR.name);
-        if intended.starts_with(LOG_DIR.name) && (has_dirs || levenshtein(name, intended) > 2) {
+        if (intended.starts_with(LOG_DIR.name) && has_dirs)
+            || (intended.contains(LOG_DIR.name) && levenshtein(name, intended) > 2)
+        {
             return None;
         }
         let message = format!("unknown setting that looks like `{intended}`; correct or remove it");

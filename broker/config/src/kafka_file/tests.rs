@@ -135,7 +135,8 @@ fn unsupported_settings_are_ignored_with_a_warning() {
             .starts_with("server.properties:1:10: quotation marks are part of the value")
     );
     assert!(rejected("log4j.rootLogger=INFO, stdout").contains("is it the right one?"));
-    assert_eq!(accepted("# nothing\n").node_id, 1);
+    assert!(rejected("# nothing\n").ends_with("it has no settings"));
+    accepted("log.dirs=/a\ndata.log.dir=/b");
     let config = accepted("log.dirs=/gr\u{f6}\u{df}e");
     assert!(config.warnings[0].contains("but Apache Kafka reads /gr\u{c3}\u{b6}"), "{:?}", config.warnings);
     assert_eq!(
