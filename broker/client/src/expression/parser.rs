@@ -13,7 +13,8 @@ pub(super) fn parse(text: &str, parse_time: TimeParser<'_>) -> Result<Syntax, St
     if text.len() > BYTES_MAX {
         return Err(format!("an expression has at most {BYTES_MAX} bytes"));
     }
-    let mut parser = Parser { rest: text, uses: [false; 2], fields: Vec::new(), parse_time };
+    let mut parser =
+        Parser { rest: text, uses: [false; 2], fields: Vec::new(), is_negated: false, parse_time };
     let parsed = parser.any(0).and_then(|condition| match parser.skip_space() {
         "" => Ok(condition),
         _ => Err(parser.error("expected `and`, `or` or the end")),
@@ -28,6 +29,8 @@ struct Parser<'a> {
     rest: &'a str,
     uses: [bool; 2],
     fields: Vec<NamedField>,
+    /// Whether an odd number of `not` applies here.
+    is_negated: bool,
     parse_time: TimeParser<'a>,
 }
 
@@ -58,7 +61,10 @@ impl<'a> Parser<'a> {
             return Err(self.error(&format!("nested more than {DEPTH_MAX} levels deep")));
         }
         if self.keyword("not") {
-            return Ok(Condition::Not(Box::new(self.single(depth + 1)?)));
+            self.is_negated ^= true;
+            let condition = self.single(depth + 1)?;
+            self.is_negated ^= true;
+            return Ok(Condition::Not(Box::new(condition)));
         }
         if !self.symbol("(") {
             return self.comparison();
@@ -85,7 +91,8 @@ impl<'a> Parser<'a> {
         let right =
             self.interpret(right, operator, &left).map_err(|why| Error { bytes_left: right_at, why })?;
         let is_missing = |it: &Operand| matches!(it, Operand::Literal(Literal::Missing));
-        if operator == Operator::Equal && (is_missing(&left) || is_missing(&right)) {
+        let selects_equal = if self.is_negated { Operator::NotEqual } else { Operator::Equal };
+        if operator == selects_equal && (is_missing(&left) || is_missing(&right)) {
             // The author asks for records without this field.
             self.fields.truncate(known_fields);
         }

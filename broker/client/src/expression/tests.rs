@@ -198,6 +198,18 @@ fn what_cannot_be_decoded_is_an_error_unless_the_result_is_known_without_it() {
 }
 
 #[test]
+fn a_field_is_checked_for_typos_unless_its_absence_is_selected() {
+    for (text, checked) in [
+        ("value.a == missing", 0),
+        ("value.a != missing", 1),
+        ("not value.a == missing", 1),
+        ("not (value.a != missing) and value.b == missing", 0),
+    ] {
+        assert_eq!(Expression::parse(text).unwrap().syntax.fields.len(), checked, "{text}");
+    }
+}
+
+#[test]
 fn errors_name_their_position() {
     for (text, start) in [
         ("", "at character 1: expected key, value"),
