@@ -85,8 +85,13 @@ fn retention_survives_a_crash_at_every_step() {
 #[test]
 #[ignore = "slow"]
 fn deleting_records_survives_a_crash_at_every_step() {
-    let begin = |cluster: &Cluster| assert_eq!(cluster.delete_records(ORDERS, 5), ErrorCode::NONE);
-    crash_alone_and_in_a_cluster(begin, Some(&(5..12)));
+    // Two remote segments go, and a part of the third.
+    let begin = |cluster: &Cluster| {
+        cluster.produce(ORDERS, 4);
+        cluster.run.nodes.iter().for_each(|node| cluster.wait_for_local_start(node.id, ORDERS, 12));
+        assert_eq!(cluster.delete_records(ORDERS, 9), ErrorCode::NONE);
+    };
+    crash_alone_and_in_a_cluster(begin, Some(&(9..16)));
 }
 
 #[test]
