@@ -18,6 +18,8 @@ pub struct ScrubResponse {
     pub done_bytes: i64,
     pub pending_segments: i32,
     pub findings: Vec<ScrubFinding>,
+    /// Tag 0.
+    pub postponed: i32,
 }
 
 impl Message for ScrubResponse {
@@ -42,7 +44,12 @@ impl Message for ScrubResponse {
         it.done_bytes = r.i64()?;
         it.pending_segments = r.i32()?;
         it.findings = r.array(true, 33, |r| ScrubFinding::read(r, version))?;
-        r.skip_tags()?;
+        for _ in 0..r.tag_count()? {
+            match r.tag()? {
+                (0, _) => it.postponed = r.i32()?,
+                (_, bytes) => r.skip(bytes)?,
+            }
+        }
         Ok(it)
     }
 
@@ -62,7 +69,13 @@ impl Message for ScrubResponse {
         w.i32(self.pending_segments);
         w.array_len(Some(self.findings.len()), true)?;
         for it in &self.findings { it.write(w, version)?; }
-        w.no_tags();
+        let has_postponed = self.postponed != 0;
+        w.unsigned_varint(u32::from(has_postponed));
+        if has_postponed {
+            let start = w.begin_tag(0);
+            w.i32(self.postponed);
+            w.end_tag(start)?;
+        }
         Ok(())
     }
 

@@ -160,9 +160,16 @@ fn add_unchecked(
 ) -> Result<(), ClientError> {
     let mut chosen = client.retry(Client::topics)?;
     chosen.retain(|it| topics.is_empty() || topics.contains(&it.name));
-    for &id in states.keys() {
+    for (&id, state) in states {
         let dirs = client.retry(|client| client.log_dirs_of(id, None))?;
         let mut add = |text| completeness.omissions.add(OmissionReason::Unavailable, text);
+        if state.postponed > 0 {
+            add(format!(
+                "broker {id} cannot check {} of its logs or segments yet, and keeps trying; it may be short of \
+                 file descriptors, memory or disk space",
+                state.postponed
+            ));
+        }
         for dir in dirs.iter().filter(|it| it.error_code != 0) {
             add(format!("{} of broker {id} is offline", dir.log_dir));
         }

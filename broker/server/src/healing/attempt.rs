@@ -64,7 +64,7 @@ pub(super) enum Obstacle {
     #[error("it cannot be repaired in place, and no other replica is in sync to take over")]
     Misfit,
     #[error("{0}")]
-    Failure(String),
+    Failure(Error),
 }
 
 struct Attempt<'a> {
@@ -161,7 +161,7 @@ impl Attempt<'_> {
             // A long pause would keep the finding after the copy.
             return Verdict::Blocked(None, Obstacle::Busy);
         }
-        Verdict::Blocked(None, Obstacle::Failure(error.to_string()))
+        Verdict::Blocked(None, Obstacle::Failure(error.clone()))
     }
 
     /// Leaving the ISR only does harm if its other members have the same fault.

@@ -23,8 +23,10 @@ const ATTEMPTS_MAX: usize = 4;
 const REPAIRS_KEPT: usize = 100;
 /// After this many failures in a row, which take several seconds, the whole replica is fetched instead.
 const FAILURES_MAX: u32 = 5;
+/// A requested scrub waits for this many retries, which take several seconds.
+pub(super) const PENDING_RETRIES_MAX: u32 = 5;
 /// For attempts that cost only a few requests.
-const CHEAP_BACKOFF: Backoff = Backoff::from_millis(100, 5000);
+pub(super) const CHEAP_BACKOFF: Backoff = Backoff::from_millis(100, 5000);
 /// For those that may read and copy the segment again.
 const COSTLY_BACKOFF: Backoff = Backoff::from_millis(200, 600_000);
 
@@ -100,6 +102,16 @@ impl Cases {
         self.partitions.borrow().values().flat_map(BTreeMap::values).filter(|it| !it.is_lasting).count()
     }
 
+    /// The number of segments that are no longer pending, but have not been examined either.
+    pub(super) fn postponed(&self) -> usize {
+        let partitions = self.partitions.borrow();
+        partitions
+            .values()
+            .flat_map(BTreeMap::values)
+            .filter(|it| it.is_lasting && it.findings.is_empty())
+            .count()
+    }
+
     /// The damage, and then the latest repairs.
     pub(super) fn findings(&self) -> Vec<ScrubFinding> {
         let partitions = self.partitions.borrow();
@@ -172,6 +184,7 @@ impl Cases {
                 self.with_case(id, base_offset, |case| {
                     if let Some((log, Obstacle::Failure(cause))) =
                         log.zip(Some(&obstacle)).filter(|_| case.findings.is_empty() && case.retries > 2)
+                        && cause.damaged_file().is_some()
                     {
                         case.set_findings(vec![findings::new(
                             &log,
@@ -210,7 +223,7 @@ impl Case {
         self.is_lasting |= match obstacle {
             // A scrub that ended now would call the segment intact.
             Obstacle::Unsettled if self.findings.is_empty() => false,
-            Obstacle::Unsettled | Obstacle::Busy | Obstacle::Failure(_) => self.retries > 5,
+            Obstacle::Unsettled | Obstacle::Busy | Obstacle::Failure(_) => self.retries > PENDING_RETRIES_MAX,
             Obstacle::Fenced | Obstacle::Unavailable | Obstacle::Misfit => true,
         };
         if let Some(it) = self

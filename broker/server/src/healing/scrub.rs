@@ -41,6 +41,8 @@ pub(super) struct Step {
 pub(super) struct Scrubbed {
     pub(super) left: Option<Remainder>,
     pub(super) suspect: Option<i64>,
+    /// The log cannot be opened for now, as during a shortage.
+    pub(super) is_postponed: bool,
 }
 
 /// Waits after some reads until core 0 allows the next.
@@ -97,15 +99,16 @@ impl Healer {
         found
     }
 
-    /// Takes a step of the pass of `dir`. Returns `None` if the step has to be repeated.
+    /// Takes a step of the pass of `dir`. Returns `None` if it was cancelled, or the log is on its way to another core.
     pub(super) async fn scrub(&self, dir: usize, step @ Step { id, left, .. }: Step) -> Option<Scrubbed> {
         host().yield_as(Class::Background).await;
-        if self.layout(id).is_none() && !self.open(id).await {
-            return Some(Scrubbed::default());
-        }
-        let (log_dir, layout) = self.partitions.log_dir(id).zip(self.layout(id))?;
+        let is_postponed = self.is_unavailable(id).await;
+        let Some((log_dir, layout)) = self.partitions.log_dir(id).zip(self.layout(id)) else {
+            let has_moved = is_postponed && self.context.owner(id) != self.context.core;
+            return (!has_moved).then(|| Scrubbed { is_postponed, ..Scrubbed::default() });
+        };
         let Some(segment) = left.segments(&layout).next() else {
-            return Some(Scrubbed { left: left.within(&layout), suspect: None });
+            return Some(Scrubbed { left: left.within(&layout), ..Scrubbed::default() });
         };
         let (allowed_bytes, resumed_ns) = (Some(READ_BYTES_MIN).into(), host().now_ns().into());
         let pacer = Pacer { healer: self, dir, step, allowed_bytes, read_bytes: 0.into(), resumed_ns };
@@ -114,7 +117,13 @@ impl Healer {
         pacer.wait(SEGMENT_OVERHEAD_BYTES).await;
         // The examination tells damage from what compaction, a truncation or a move has done meanwhile.
         let suspect = (!survey.is_ok_and(|it| it.is_intact())).then_some(segment.base_offset);
-        Some(Scrubbed { left: left.starting_at(segment.base_offset + 1).within(&layout), suspect })
+        let left = left.starting_at(segment.base_offset + 1).within(&layout);
+        Some(Scrubbed { left, suspect, is_postponed: false })
+    }
+
+    /// Whether the log has something to check, but cannot be opened on this core for now.
+    pub(super) async fn is_unavailable(&self, id: PartitionId) -> bool {
+        self.layout(id).is_none() && self.open(id).await && self.layout(id).is_none()
     }
 
     /// `None` unless this core has the log open, or an entry that describes all of it.

@@ -15,7 +15,7 @@ use reactor::{budget, host};
 use storage::disk::Class;
 use storage::wait::Notifier;
 
-use super::cases::Cases;
+use super::cases::{CHEAP_BACKOFF, Cases, PENDING_RETRIES_MAX};
 use super::pace::Pace;
 use super::pass::{Pass, Reason};
 use super::progress_file::{Position, Progress};
@@ -30,7 +30,7 @@ const FIRST_PASS_DELAY_MS: i64 = 600_000;
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The wall clock may jump.
 const CLOCK_CHECK_INTERVAL_MS: i64 = 60_000;
-/// For a partition that is changing its core, or cannot be opened during a shortage.
+/// For a partition that is changing its core.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) struct Scrubber {
@@ -44,7 +44,18 @@ pub(super) struct Scrubber {
 struct Directory {
     log_dir: Rc<LogDir>,
     pass: RefCell<Pass>,
+    postponed: RefCell<Postponed>,
+    is_retrying: Cell<bool>,
     changes: Notifier,
+}
+
+/// The logs that a pass could not open, and went on without.
+#[derive(Default)]
+struct Postponed {
+    logs: BTreeSet<PartitionId>,
+    /// Before the first of them. It is reported and saved, so that they count as unchecked, also after a restart.
+    progress: Progress,
+    retries: u32,
 }
 
 /// The totals of the requested scrubs, since there last was none.
@@ -59,8 +70,13 @@ struct Requests {
 
 impl Scrubber {
     pub(super) fn new(healer: &Healer, cases: Rc<Cases>, pace: Rc<Pace>) -> Self {
-        let directory =
-            |log_dir| Directory { log_dir, pass: RefCell::default(), changes: Notifier::default() };
+        let directory = |log_dir| Directory {
+            log_dir,
+            pass: RefCell::default(),
+            postponed: RefCell::default(),
+            is_retrying: Cell::new(false),
+            changes: Notifier::default(),
+        };
         let dirs = healer.partitions.log_dirs.iter().cloned().map(directory).collect();
         Self { context: healer.context.clone(), cases, dirs, pace, requests: Cell::default() }
     }
@@ -83,6 +99,11 @@ impl Scrubber {
         let since_ms = self.dirs.iter().filter(|it| it.is_usable()).map(|it| it.progress().checked_since_ms);
         let requests = self.requests.get();
         let done_bytes = self.pace.bytes(true) - requests.earlier_bytes;
+        let (mut pending, mut postponed) = (self.cases.pending(), self.cases.postponed());
+        for it in self.dirs.iter().map(|it| it.postponed.borrow()) {
+            let count = if it.retries > PENDING_RETRIES_MAX { &mut postponed } else { &mut pending };
+            *count += it.logs.len();
+        }
         ScrubResponse {
             period_ms: self.context.config.scrub_period_ms,
             unchecked_ms: since_ms
@@ -95,8 +116,9 @@ impl Scrubber {
             done_partitions: requests.done_partitions,
             requested_bytes: requests.bytes.max(done_bytes) as i64,
             done_bytes: done_bytes as i64,
-            pending_segments: i32::try_from(self.cases.pending()).unwrap_or(i32::MAX),
+            pending_segments: i32::try_from(pending).unwrap_or(i32::MAX),
             findings: self.cases.findings(),
+            postponed: i32::try_from(postponed).unwrap_or(i32::MAX),
             ..ScrubResponse::default()
         }
     }
@@ -110,13 +132,7 @@ impl Scrubber {
         }
         for (dir, id, left) in replicas.into_iter().flatten() {
             self.cases.reopen(id);
-            if self.dirs[dir].pass.borrow_mut().add(id, left, reason) {
-                self.requests.update(|it| Requests {
-                    partitions: it.partitions + 1,
-                    bytes: it.bytes + left.bytes,
-                    ..it
-                });
-            }
+            self.add_requested(dir, id, left, reason);
             budget::yield_if_spent().await;
         }
         for (dir, directory) in self.dirs.iter().enumerate() {
@@ -129,6 +145,42 @@ impl Scrubber {
             drop(pass);
             directory.changes.notify_all();
         }
+    }
+
+    fn add_requested(&self, dir: usize, id: PartitionId, left: Remainder, reason: Reason) {
+        if self.dirs[dir].pass.borrow_mut().add(id, left, reason) {
+            self.requests.update(|it| Requests {
+                partitions: it.partitions + 1,
+                bytes: it.bytes + left.bytes,
+                ..it
+            });
+        }
+    }
+
+    /// Has the postponed logs scrubbed as they open. Each round ends at the first that does not.
+    async fn retry_postponed(self: Rc<Self>, dir: usize) {
+        let (directory, mut last) = (&self.dirs[dir], None);
+        let postponed = &directory.postponed;
+        while !postponed.borrow().logs.is_empty() && !self.context.is_closing() {
+            let delay = CHEAP_BACKOFF.delay(postponed.borrow().retries, host().random());
+            host().sleep(delay).await;
+            let mut ids = Vec::from_iter(postponed.borrow().logs.iter().copied());
+            let tried = ids.partition_point(|it| Some(*it) <= last);
+            ids.rotate_left(tried);
+            for id in ids {
+                last = Some(id);
+                let opening = async move |healer: Rc<Healer>| healer.is_unavailable(id).await;
+                if on(&self.context, self.context.owner(id), opening).await {
+                    postponed.borrow_mut().retries += 1;
+                    break;
+                }
+                if postponed.borrow_mut().logs.remove(&id) {
+                    self.add_requested(dir, id, Remainder::default(), Reason::Named);
+                    directory.changes.notify_all();
+                }
+            }
+        }
+        directory.is_retrying.set(false);
     }
 
     /// This broker's replicas by core. The metadata has each exactly once, however they move meanwhile.
@@ -158,7 +210,7 @@ impl Scrubber {
         while !self.context.is_closing() {
             let (now_ms, mut wait_ms) = (host().wall_ms(), CLOCK_CHECK_INTERVAL_MS);
             if period_ms > 0 && directory.is_usable() && !directory.pass.borrow().is_running() {
-                let due_in_ms = directory.progress().due_ms(period_ms, now_ms) - now_ms;
+                let due_in_ms = directory.pass.borrow().progress().due_ms(period_ms, now_ms) - now_ms;
                 wait_ms = wait_ms.min(due_in_ms.max(first_due_ms - (host().now_ns() / 1_000_000) as i64));
             }
             if wait_ms <= 0 {
@@ -181,7 +233,7 @@ impl Scrubber {
     /// A periodic pass takes half of its period, which leaves time for a busy disk and for requests.
     async fn begin_periodic(&self, dir: usize) {
         let (directory, now_ms) = (&self.dirs[dir], host().wall_ms());
-        let position = directory.progress().position.unwrap_or(Position::first(now_ms));
+        let position = directory.pass.borrow().progress().position.unwrap_or(Position::first(now_ms));
         for (_, id, left) in
             self.list(Some(dir), None).await.into_iter().flatten().filter(|it| it.1 >= position.id)
         {
@@ -195,7 +247,7 @@ impl Scrubber {
         directory.pass.borrow_mut().begin(position, deadline_ns, host().wall_ms());
     }
 
-    async fn take(&self, dir: usize, step: Step) {
+    async fn take(self: &Rc<Self>, dir: usize, step: Step) {
         let directory = &self.dirs[dir];
         self.pace.set_byte_rate(dir, directory.pass.borrow().byte_rate(host().now_ns()));
         let scrubbing = async move |healer: Rc<Healer>| healer.scrub(dir, step).await;
@@ -203,6 +255,10 @@ impl Scrubber {
             return host().sleep(RETRY_WAIT).await;
         };
         scrubbed.suspect.into_iter().for_each(|base_offset| self.cases.open(step.id, base_offset));
+        directory.note_step(step.id, scrubbed.is_postponed);
+        if scrubbed.is_postponed && !directory.is_retrying.replace(true) {
+            host().spawn(Class::Background, Box::pin(self.clone().retry_postponed(dir)));
+        }
         // A shutdown takes logs offline, which must not pass for their check.
         if !self.context.is_closing() && directory.pass.borrow_mut().end_step(scrubbed.left, host().now_ns())
         {
@@ -239,7 +295,20 @@ impl Scrubber {
 
 impl Directory {
     fn progress(&self) -> Progress {
-        self.pass.borrow().progress()
+        let postponed = self.postponed.borrow();
+        if postponed.logs.is_empty() { self.pass.borrow().progress() } else { postponed.progress }
+    }
+
+    /// Call before the step ends.
+    fn note_step(&self, id: PartitionId, is_postponed: bool) {
+        let mut postponed = self.postponed.borrow_mut();
+        if !is_postponed {
+            postponed.logs.remove(&id);
+        } else if postponed.logs.is_empty() {
+            *postponed = Postponed { logs: [id].into(), progress: self.pass.borrow().progress(), retries: 0 };
+        } else {
+            postponed.logs.insert(id);
+        }
     }
 
     fn is_usable(&self) -> bool {

@@ -43,6 +43,8 @@ pub(super) struct LaneState {
 #[derive(Clone, Debug, Default)]
 pub(super) struct AccountReport {
     pub(super) used_bytes: usize,
+    /// The core may fill this until the next allotment reaches it.
+    pub(super) limit_bytes: usize,
     /// The part that cannot return before its holders get more.
     pub(super) blocked_bytes: usize,
     pub(super) waiting: Vec<(Ticket, Need)>,
@@ -122,6 +124,7 @@ impl Account {
         let first = self.waiting.iter().take(REPORTED_WAITS_MAX);
         AccountReport {
             used_bytes: self.used.bytes(),
+            limit_bytes: self.limit_bytes,
             blocked_bytes: self.blocked_bytes(),
             waiting: first.map(|(ticket, (need, _))| (*ticket, *need)).collect(),
         }

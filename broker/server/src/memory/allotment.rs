@@ -69,6 +69,11 @@ impl Allotter {
         let mut committed_bytes = reports.iter().map(|it| it.usage.committed_bytes).sum();
         let mut used = array::from_fn(|index| reports.iter().map(|it| it.accounts[index].used_bytes).sum());
         for lane in Lane::checked() {
+            // No cache makes up for what such a lane's cores take while the round is under way.
+            if lane.watermark() == 0 {
+                let accounts = reports.iter().map(|it| &it.accounts[lane.index()]);
+                used[lane.index()] = accounts.map(|it| it.used_bytes.max(it.limit_bytes)).sum();
+            }
             let mut balance = Balance {
                 lane,
                 share_bytes: lane.guaranteed_bytes(&self.plan),

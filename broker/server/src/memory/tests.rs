@@ -18,6 +18,7 @@ fn core(lane: Lane, used_mib: usize, waits: &[(u64, Need)]) -> Report {
     report.usage.held_bytes = used_mib * MIB;
     report.accounts[lane.index()] = AccountReport {
         used_bytes: used_mib * MIB,
+        limit_bytes: 0,
         blocked_bytes: waits.iter().map(|(_, need)| need.held_bytes).sum(),
         waiting: waits.iter().map(|(age, need)| ((*age, 0), *need)).collect(),
     };
@@ -73,6 +74,16 @@ fn lanes_under_a_cap_take_what_the_others_leave_but_not_their_guarantees() {
     assert_eq!(granted(capped, &[core(SLOW_PRODUCE, 0, &waits), core(prompt, 0, &waits)]).len(), 48);
     let partial: Vec<_> = (0..40).map(|age| (age, Need { held_bytes: MIB, ..mib(2) })).collect();
     assert_eq!(granted(capped, &[core(SLOW_PRODUCE, 40, &partial)]).len(), 8, "waits leave the guarantee");
+}
+
+#[test]
+fn a_fixed_share_keeps_back_what_cores_may_still_take() {
+    let (plan, lane) =
+        (MemoryPlan { validation_bytes: 32 * MIB, ..plan() }, Use::Validation.at(Pace::Prompt));
+    let mut cores = [core(lane, 20, &[(0, mib(5)), (1, mib(5))]), core(lane, 0, &[])];
+    assert_eq!(granted(plan, &cores), [(0, 5), (1, 5)]);
+    cores[1].accounts[lane.index()].limit_bytes = 5 * MIB;
+    assert_eq!(granted(plan, &cores), [(0, 5)]);
 }
 
 #[test]

@@ -195,6 +195,30 @@ fn a_scrub_covers_logs_that_no_catalogue_describes_in_full() {
 }
 
 #[test]
+fn a_log_that_does_not_open_is_reported_and_checked_later_without_holding_the_pass() {
+    const EMFILE: i32 = 24;
+    // Without a catalogue the whole log is postponed, and with one only its active segment.
+    for has_catalogue in [false, true] {
+        let mut run = Script::stocked(&["scrub_period_ms=0"], 3, &[SMALL_SEGMENTS]);
+        assert!(run.node.stop(STOP_TIMEOUT));
+        run.node.keep_only(|it| has_catalogue || !it.contains("catalogue"));
+        [0, 2].into_iter().for_each(|index| run.damage(index, 0));
+        let (disk, active) = run.segments(0).pop().unwrap();
+        disk.fail(Fault::on(Operation::Open).path(&active).errno(EMFILE).sticky());
+        run.start(2);
+        run.wait(1);
+        let requested_ms = run.world.wall_ms();
+        run.request_scrub(None);
+        assert!(run.scrubs_within(30), "{has_catalogue}");
+        let status = run.status();
+        assert_eq!((run.damaged(), status.postponed), (if has_catalogue { vec![0, 2] } else { vec![2] }, 1));
+        assert!(has_catalogue || status.unchecked_ms > run.world.wall_ms() - requested_ms);
+        disk.heal();
+        assert!(run.repeat(30, |_| {}, |it| it.damaged() == [0, 2] && it.status().postponed == 0));
+    }
+}
+
+#[test]
 fn a_scrub_follows_moved_replicas_and_skips_deleted_ones() {
     let mut run = Script::new(1, &[ONE_MIB_PER_SECOND, "scrub_period_ms=0"]);
     run.node.add_disk();

@@ -36,7 +36,7 @@ struct Probe {
 
 impl Probe {
     fn start(settings: &[&str]) -> Self {
-        let mut run = Run::new(World::new(1, false));
+        let mut run = Run::new(World::new(0, false));
         run.world.end_outliers();
         run.node = Node::new(&run.world, 1, &settings.iter().map(|&it| it.to_owned()).collect::<Vec<_>>());
         run.node.disk_us_max = 0;
