@@ -6,8 +6,6 @@ use crate::tree::Tree;
 
 const DIRECTORY: &str = "docs/";
 const CONTENTS: &str = "docs/README.md";
-/// These have an index of their own, and are not read as part of the manual.
-const DECISIONS: &str = "docs/internals/decisions/";
 /// Files whose paths are only test data, or are of other projects.
 const UNCHECKED: &[&str] = &["broker/tidy/", "/vendor/"];
 
@@ -16,20 +14,12 @@ fn pages(tree: &Tree) -> impl Iterator<Item = (&String, &String)> {
 }
 
 pub(crate) fn unlisted_pages(tree: &Tree) -> Vec<String> {
-    let decisions_index = format!("{DECISIONS}README.md");
-    let lists = |index: &str, page: &str| {
-        let directory = index.rsplit_once('/').map_or("", |(directory, _)| directory);
-        tree.text
-            .get(index)
-            .is_some_and(|text| links_in(text).any(|(_, link)| resolve(directory, link) == page))
-    };
+    let directory = DIRECTORY.trim_end_matches('/');
+    let contents = tree.text.get(CONTENTS).map_or("", String::as_str);
+    let listed: Vec<String> = links_in(contents).map(|(_, link)| resolve(directory, link)).collect();
     pages(tree)
-        .map(|(path, _)| {
-            let is_decision = path.starts_with(DECISIONS) && *path != decisions_index;
-            (path, if is_decision { decisions_index.as_str() } else { CONTENTS })
-        })
-        .filter(|(path, index)| path != index && !lists(index, path))
-        .map(|(path, index)| format!("{path}: not listed in {index}"))
+        .filter(|(path, _)| *path != CONTENTS && !listed.contains(path))
+        .map(|(path, _)| format!("{path}: not listed in {CONTENTS}"))
         .collect()
 }
 
@@ -56,21 +46,8 @@ mod tests {
 
     #[test]
     fn a_page_that_its_index_lacks_is_found() {
-        let tree = Tree::of(&[
-            (CONTENTS, "[a](a/a.md) [d](internals/decisions/README.md)"),
-            ("docs/a/a.md", "[b](b.md)"),
-            ("docs/a/b.md", ""),
-            ("docs/internals/decisions/README.md", "[1](1.md)"),
-            ("docs/internals/decisions/1.md", ""),
-            ("docs/internals/decisions/2.md", ""),
-        ]);
-        assert_eq!(
-            unlisted_pages(&tree),
-            [
-                "docs/a/b.md: not listed in docs/README.md",
-                "docs/internals/decisions/2.md: not listed in docs/internals/decisions/README.md"
-            ]
-        );
+        let tree = Tree::of(&[(CONTENTS, "[a](a/a.md)"), ("docs/a/a.md", "[b](b.md)"), ("docs/a/b.md", "")]);
+        assert_eq!(unlisted_pages(&tree), ["docs/a/b.md: not listed in docs/README.md"]);
     }
 
     #[test]
