@@ -9,7 +9,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::api_key::ApiKey;
-use crate::message::Message;
+use crate::messages::Message;
 use crate::primitives::{DecodeError, EncodeError, Reader, Writer};
 
 pub const LENGTH_BYTES: usize = 4;

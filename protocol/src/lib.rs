@@ -12,16 +12,14 @@ pub mod crc32c;
 pub mod error_code;
 pub mod fetch;
 pub mod frame;
-pub mod ids;
 pub mod leader_hint;
-pub mod message;
-#[rustfmt::skip] // generated
-pub mod messages;
 #[doc(hidden)]
 pub mod node;
 pub mod partitioner;
-pub mod primitives;
 pub mod produce;
 pub mod records;
 pub mod throttle_time;
 pub mod topic_key;
+
+pub use messages;
+pub use wire::{ids, primitives};

@@ -55,7 +55,9 @@ const LAYERS: &[&[&str]] = &[
 
 /// The workspace's crates: directory, package, and the workspace crates that it may depend on.
 const CRATES: &[(&str, &str, &[&str])] = &[
-    ("protocol", "protocol", &[]),
+    ("protocol/wire", "wire", &[]),
+    ("protocol/messages", "messages", &["wire", "protocol-generator"]),
+    ("protocol", "protocol", &["wire", "messages"]),
     ("protocol/generator", "protocol-generator", &[]),
     ("storage", "storage", &["protocol"]),
     ("broker/settings", "settings", &[]),
@@ -140,7 +142,6 @@ const PRINTERS: &[&str] = &[
     "broker/test-broker/",
     "broker/test-support/src/prerequisites.rs",
     "bench-harness/",
-    "protocol/generator/",
     "/tests/",
     "/benches/",
 ];
@@ -148,6 +149,7 @@ const PRINTERS: &[&str] = &[
 /// Words banned in crates that must not do I/O or read the clock: directory, words.
 const PURE: &[(&str, &[&str])] = &[
     ("protocol/src/", IMPURE),
+    ("protocol/wire/src/", IMPURE),
     ("broker/settings/src/", IMPURE),
     ("broker/cluster/src/", IMPURE),
     ("broker/client/src/connection", IMPURE),
@@ -162,6 +164,7 @@ const IMPURE: &[&str] =
 /// The crates whose code runs on a core.
 const ON_CORES: &[&str] = &[
     "protocol",
+    "protocol/wire",
     "storage",
     "broker/client",
     "broker/cluster",
@@ -214,9 +217,6 @@ const WRITABLE_CELLS: &[(&str, &str, usize)] = &[
 
 /// Registry hosts that the product downloads from for its users: file, word.
 const DOWNLOADS: &[(&str, &str)] = &[("bench-harness/src/target/jars.rs", concat!("repo1.ma", "ven"))];
-
-/// Generated code is exempt. Another test checks that it is up to date.
-const GENERATED: &str = "protocol/src/messages/";
 
 /// The packages that are not part of the product. They may expose cells.
 const TOOLS: &[&str] = &[

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use crate::GENERATED;
 use crate::source::{blanked, identifiers, occurrences, without_tests};
 
 #[derive(Default)]
@@ -67,16 +66,13 @@ impl Tree {
         self.text.insert(path.to_owned(), text);
     }
 
-    pub(crate) fn hand_written(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.code
-            .iter()
-            .filter(|(path, _)| !path.starts_with(GENERATED))
-            .map(|(path, code)| (path.as_str(), code.as_str()))
+    pub(crate) fn rust_files(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.code.iter().map(|(path, code)| (path.as_str(), code.as_str()))
     }
 
     /// The files in the crates' `src` directories.
     pub(crate) fn sources(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.hand_written().filter(|(path, _)| path.contains("/src/"))
+        self.rust_files().filter(|(path, _)| path.contains("/src/"))
     }
 
     /// The sources of a crate, without the modules that only its tests compile.

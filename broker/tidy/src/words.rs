@@ -6,7 +6,7 @@ use crate::{DOWNLOADS, PURE, WORDS};
 
 pub(crate) fn words(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
-    for (path, code) in tree.hand_written() {
+    for (path, code) in tree.rust_files() {
         for (word, allowed) in WORDS {
             if !allowed.iter().any(|place| path.contains(place)) {
                 found.extend(

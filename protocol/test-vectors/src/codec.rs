@@ -1,13 +1,11 @@
 //! A type-erased interface to all messages, for tests that iterate over them.
 
-mod table;
-
 use std::fmt;
 
 use protocol::messages::Message;
 use protocol::primitives::{DecodeError, EncodeError, Reader, Writer};
 
-pub use self::table::MESSAGES;
+pub const MESSAGES: &[Codec] = &protocol::messages::map_messages!(codec);
 
 pub struct Codec {
     pub name: &'static str,

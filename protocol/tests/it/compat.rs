@@ -419,7 +419,10 @@ fn fetch_response_writer_partition(
     let _ = <protocol::fetch::FetchResponseWriter>::partition(it, answer, records);
 }
 
-fn request_head_frame<'a, M: protocol::message::Message>(it: &protocol::frame::RequestHead<'a>, request: &M) {
+fn request_head_frame<'a, M: protocol::messages::Message>(
+    it: &protocol::frame::RequestHead<'a>,
+    request: &M,
+) {
     let _ = <protocol::frame::RequestHead<'a>>::frame::<M>(it, request);
 }
 

@@ -3,12 +3,12 @@
 
 mod batches;
 mod compat;
-mod generated_is_current;
 mod golden;
 mod hostile;
 mod hot_path;
 mod produced;
 mod record_mutations;
+mod versions;
 
 use test_support::allocations::CountingAllocator;
 

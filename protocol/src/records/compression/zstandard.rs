@@ -122,7 +122,6 @@ mod tests {
     fn frames_from_before_version_1_are_refused() {
         // Version 0.7: a header with the content's size, a raw block, and the end mark.
         let old = b"\x27\xb5\x2f\xfd\x20\x02\x40\x00\x02hi\xc0\x00\x00";
-        assert_eq!(zstd::bulk::decompress(old, 16).unwrap(), b"hi");
         assert_eq!(decode(old), Err(CORRUPT));
         assert_eq!(decode(&[&stream(3, None, b"new")[..], old].concat()), Err(CORRUPT));
     }

@@ -1,5 +1,5 @@
-use protocol::message::Message;
 use protocol::messages::FetchRequest;
+use protocol::messages::Message;
 use protocol::messages::fetch_request::{self, FetchTopic, ForgottenTopic};
 use protocol::primitives::Writer;
 
