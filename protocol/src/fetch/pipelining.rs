@@ -10,8 +10,8 @@
 use std::ops::RangeInclusive;
 
 use super::{FetchRequestView, REPLICA_STATE_FROM, VERSIONS};
-use crate::message::{Message, check_encodable};
 use crate::messages::FetchRequest;
+use crate::messages::Message;
 use crate::messages::fetch_request::ReplicaState;
 use crate::primitives::{DecodeError, EncodeError, Reader, Writer};
 
@@ -93,7 +93,6 @@ impl Message for ReplicaFetchRequest {
     }
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        check_encodable::<Self>(version)?;
         assert!(self.untagged.cluster_id.is_none() && self.untagged.replica_state == ReplicaState::default());
         self.untagged.encode(w, version)?;
         let tag_count = w.written_mut().last_mut().expect("a flexible message ends with its tagged fields");
