@@ -7,7 +7,7 @@
 #
 #  SCRATCH                    a directory on the disk to measure (target/cluster)
 #  WARM_SECONDS               Kafka's warm-up (180), because three JVMs on few CPUs compile for minutes
-#  MILLSTREAM_BIN, BENCH_BIN  the binaries, by default those of `cargo build --profile dist`
+#  MILLSTREAM_BIN, BENCH_BIN  the binaries, by default those of `cargo build --profile dist -p broker -p bench-harness`
 #  KAFKA_LIB                  a directory with Kafka's jars; otherwise they are downloaded
 #  PORT                       the first of 12 ports on 127.0.0.1; random by default
 set -euo pipefail

@@ -235,7 +235,10 @@ fn check(workload: &Workload, options: &Options) -> Result<(), String> {
 
 fn check_librdkafka(workload: &Workload, options: &Options) -> Result<(), String> {
     if !cfg!(feature = "librdkafka") {
-        return Err("this program was built without librdkafka: cargo build --features librdkafka".to_owned());
+        return Err(
+            "this program was built without librdkafka: cargo build -p bench-harness --features librdkafka"
+                .to_owned(),
+        );
     }
     let unsupported = [
         (options.spin, "--spin"),

@@ -166,10 +166,10 @@ fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     let idle = broker.resident_bytes();
     let allocated_kib = (broker.anonymous_bytes() >> 10) - relocated_kib(&broker);
     assert!(allocated_kib <= 5632, "{allocated_kib} KiB of heap and stacks when idle");
-    // The rest is the executable, of which a build with assertions maps 10 MiB more.
+    // The rest is the executable, of which the second tier's build, with its assertions, maps 10 MiB more.
     let idle_mib_max = if broker.output().to_lowercase().contains("unoptimized") {
         75
-    } else if cfg!(debug_assertions) {
+    } else if env!("BUILD_PROFILE") == "debug" {
         50
     } else {
         40

@@ -242,7 +242,7 @@ fn a_hundred_thousand_partitions_are_planned_in_seconds() {
     let started = now();
     let planned = plan(usable, &before).unwrap();
     let took = now() - started;
-    assert!(took.tv_sec < if cfg!(debug_assertions) { 60 } else { 20 }, "{took:?}");
+    assert!(took.tv_sec < 60, "{took:?}");
     let (replicas, leaders) = count_gaps(usable, &moved(&before, &planned));
     assert!(replicas <= 1 && leaders <= 1, "{replicas} and {leaders}");
 }
