@@ -117,7 +117,8 @@ impl ProducerRecord {
         if !line.trim_ascii_start().starts_with(b"{") {
             return Err("expected a JSON object on each line, as `consume -J` writes them".to_owned());
         }
-        let parsed: JsonRecord = json::from_slice(line).map_err(|error| describe_parse_error(&error))?;
+        let parsed: JsonRecord =
+            serde_json::from_slice(line).map_err(|error| describe_parse_error(&error))?;
         let headers = parsed.headers.0.iter().map(|(name, value)| {
             let name = bytes(name, "headers").ok().flatten().ok_or("headers: a name is not a string")?;
             Ok((name, bytes(value, "headers")?))

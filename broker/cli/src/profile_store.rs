@@ -51,7 +51,7 @@ impl ProfileStore {
         let path = self.path_of(name)?;
         let text = json::text::read(&path).map_err(|error| failed_on_profile("read", &path, &error))?;
         // The parser's own message may quote a secret.
-        let file: ProfileFile = json::from_str(&text).map_err(|error| {
+        let file: ProfileFile = serde_json::from_str(&text).map_err(|error| {
             format!("{}:{}: the file is not a valid profile; create it again", path.display(), error.line())
         })?;
         if file.version != FORMAT_VERSION {

@@ -171,7 +171,7 @@ impl Filter {
 
 /// A JSON string may be given without its quotes.
 fn is_decoded_key(content: &Content, key: &[u8]) -> bool {
-    let is_quoted = |json| json::from_str::<String>(json).is_ok_and(|it| it.as_bytes() == key);
+    let is_quoted = |json| serde_json::from_str::<String>(json).is_ok_and(|it| it.as_bytes() == key);
     content.as_str().as_bytes() == key || matches!(content, Content::Json(json) if is_quoted(json))
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn from_json(
     rows: &str,
     declared_columns: &dyn Fn() -> Vec<String>,
 ) -> Result<Vec<u8>, ApiError> {
-    let mut response: BTreeMap<String, Field> = json::from_slice(json).unwrap_or_default();
+    let mut response: BTreeMap<String, Field> = serde_json::from_slice(json).unwrap_or_default();
     let Some(Field::Rows(mut rows)) = response.remove(rows) else {
         return Err(ApiError::bad_request("the route has no CSV"));
     };

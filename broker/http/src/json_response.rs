@@ -1,4 +1,4 @@
-//! A response with a JSON body. `axum::Json` is not used, because it also parses requests.
+//! A response with a JSON body.
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};

@@ -58,7 +58,7 @@ impl Fields {
             return Ok(params);
         }
         let body = json::text::decode(body).map_err(|error| ApiError::bad_request(error.to_string()))?;
-        let body: BTreeMap<String, Literal> = json::from_str(&body)
+        let body: BTreeMap<String, Literal> = serde_json::from_str(&body)
             .map_err(|error| ApiError::bad_request(format!("the body is not a JSON object: {error}")))?;
         for (name, Literal(value)) in body {
             self.schema(&name)?;

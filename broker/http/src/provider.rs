@@ -207,7 +207,7 @@ impl Metadata {
     /// `address` is where the document was read, which may be an internal address of `token_issuer`.
     fn parse(document: &[u8], address: &str, token_issuer: &str) -> Result<Self, String> {
         let mut metadata: Self =
-            json::from_slice(document).map_err(|error| format!("invalid document: {error}"))?;
+            serde_json::from_slice(document).map_err(|error| format!("invalid document: {error}"))?;
         // Auth0's issuer ends with a slash, and most others do not.
         let issuer = metadata.issuer.trim_end_matches('/');
         if issuer.is_empty() || [address, token_issuer].iter().all(|it| it.trim_end_matches('/') != issuer) {

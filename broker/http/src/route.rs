@@ -174,6 +174,6 @@ impl Route {
 type Text = &'static str;
 
 fn parse<P: Params>(params: Map<String, Value>) -> Result<P, ApiError> {
-    json::from_value(Value::Object(params))
+    serde_json::from_value(Value::Object(params))
         .map_err(|error| ApiError::bad_request(format!("invalid parameters: {error}")))
 }

@@ -1,8 +1,8 @@
 //! Hostile input for the tests of crates that parse JSON.
 
-pub use crate::reserved_key::RESERVED_KEY;
+pub const RESERVED_KEY: &str = "$serde_json::private::RawValue";
 
-/// An object with one string, which overflows the stack if it is read as a `serde_json::Value`.
+/// An object with one string, which overflows the stack of a parser that follows the reserved key repeatedly.
 pub fn stack_overflow() -> String {
     let embed = |text: &str| {
         format!(r#"{{"{RESERVED_KEY}":"{}"}}"#, text.replace('\\', r"\u005c").replace('"', r"\u0022"))

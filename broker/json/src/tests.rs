@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
-use serde_json::json;
 use serde_json::value::RawValue;
+use serde_json::{from_slice, from_str, from_value, json};
 
 use super::testing::{RESERVED_KEY, stack_overflow};
 use super::*;
@@ -22,11 +22,7 @@ fn the_reserved_key_is_read_like_any_other() {
     for key in spellings() {
         let text = embed(&key, "[1]");
         let expected = json!({RESERVED_KEY: "[1]"});
-        assert_eq!(
-            serde_json::from_str::<Value>(&text).unwrap(),
-            json!([1]),
-            "the key is no longer reserved"
-        );
+        assert_eq!(from_str::<Value>(&text).unwrap(), json!([1]), "the key is no longer reserved");
         assert_eq!(value(text.as_bytes()).unwrap(), expected);
         assert_eq!(from_str::<Literal>(&text).unwrap().0, expected);
         assert_eq!(from_value::<Literal>(expected.clone()).unwrap().0, expected);
@@ -35,16 +31,17 @@ fn the_reserved_key_is_read_like_any_other() {
 }
 
 #[test]
-fn documents_that_mention_the_key_are_accepted() {
+fn a_document_that_mentions_the_key_is_unchanged_or_refused() {
     let key = RESERVED_KEY;
-    for document in [
-        json!([key, "\n", {key: 1}, {key: key}, {key: {key: "\""}}]),
-        json!({key: json!({key: 1}).to_string()}),
-        json!({"$ref": stack_overflow()}),
+    for (document, is_raw_value) in [
+        (json!([key, "\n", {key: 1}, {key: key}, {key: {key: "\""}}]), false),
+        (json!({key: json!({key: 1}).to_string()}), false),
+        (json!({"#": key, key: "[1]"}), true),
+        (json!({"$ref": stack_overflow()}), true),
     ] {
         let text = document.to_string();
-        assert_eq!(from_str::<&RawValue>(&text).unwrap().get(), text);
-        assert_eq!(from_slice::<Literal>(text.as_bytes()).unwrap().0, document);
+        assert_eq!(from_str::<&RawValue>(&text).ok().map(RawValue::get), is_raw_value.then_some(&*text));
+        assert_eq!(value(text.as_bytes()).unwrap(), document);
     }
 }
 
@@ -60,7 +57,7 @@ fn no_type_restarts_the_parser_twice() {
             from_slice(&text.as_bytes()[..text.len() - 3]),
             from_value(value(text.as_bytes()).unwrap()),
         ] {
-            assert!(result.unwrap_err().to_string().ends_with("is nested in its own string"), "{text}");
+            assert!(result.unwrap_err().to_string().contains("unsupported nesting of RawValue"), "{text}");
         }
     }
 }
@@ -73,9 +70,7 @@ fn values_and_errors_are_those_of_serde_json() {
         (0..valid.len()).flat_map(|at| [valid[..at].to_owned(), valid[..at].to_owned() + &valid[at + 1..]]);
     let outcome = |result: Result<Value>| result.map_err(|error| (error.classify(), error.to_string()));
     for text in edits.chain([valid.to_owned(), format!("{valid} 1"), "1e400".to_owned(), "[".repeat(128)]) {
-        let expected = outcome(serde_json::from_str(&text));
-        assert_eq!(outcome(value(text.as_bytes())), expected);
-        assert_eq!(outcome(from_str(&text)), expected);
+        assert_eq!(outcome(value(text.as_bytes())), outcome(from_str(&text)));
     }
 }
 
@@ -90,6 +85,8 @@ fn the_deepest_documents_fit_in_a_stack_of_one_mebibyte() {
             assert!(value(nest(128, "0").as_bytes()).is_err());
             let doubled = nest(126, &embed(RESERVED_KEY, &nest(127, "0")));
             assert_eq!(from_str::<Value>(&doubled).unwrap().to_string(), nest(253, "0"));
+            assert!(from_str::<Value>(&embed(RESERVED_KEY, &nest(100_000, "0"))).is_err());
+            assert!(from_str::<Value>(&nest(126, &stack_overflow())).is_err());
         }
     };
     std::thread::Builder::new().stack_size(1 << 20).spawn(test).unwrap().join().unwrap();

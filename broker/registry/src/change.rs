@@ -37,7 +37,7 @@ impl Change {
 }
 
 fn decode_version(key: &VersionKey, bytes: &[u8], timestamp_ms: i64) -> Option<Version> {
-    let SchemaValue { id, content, deleted: is_deleted } = json::from_slice(bytes).ok()?;
+    let SchemaValue { id, content, deleted: is_deleted } = serde_json::from_slice(bytes).ok()?;
     let (key, guid, fingerprints) = (key.clone(), content.guid(), OnceLock::new());
     Some(Version { key, id, guid, content, is_deleted, timestamp_ms, fingerprints })
 }

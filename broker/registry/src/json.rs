@@ -32,5 +32,5 @@ pub(crate) fn strings<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<St
 
 /// Parses the upper-case name of an enum's variant, given in any case.
 pub(crate) fn variant<T: serde::de::DeserializeOwned>(name: &str) -> Option<T> {
-    json::from_value(name.to_ascii_uppercase().into()).ok()
+    serde_json::from_value(name.to_ascii_uppercase().into()).ok()
 }

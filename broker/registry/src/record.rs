@@ -70,7 +70,7 @@ struct KeyFields<'a> {
 
 impl Key {
     pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, Option<Sequence>)> {
-        let fields: KeyFields<'_> = ::json::from_slice(bytes).ok()?;
+        let fields: KeyFields<'_> = serde_json::from_slice(bytes).ok()?;
         let subject = fields.subject;
         let key = match &*fields.keytype {
             "SCHEMA" => Self::Schema(VersionKey { subject, version: fields.version.filter(|it| *it > 0)? }),

@@ -257,5 +257,5 @@ fn scopes(subject: &Subject) -> [Subject; 3] {
 }
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> Option<T> {
-    json::from_slice(value).ok()
+    serde_json::from_slice(value).ok()
 }

@@ -140,7 +140,6 @@ fn send_unchunked(http: &Http, method: &str, path: &str, body: &str) -> std::net
 }
 
 /// The JSON values of a body, without times and the wording of messages.
-#[allow(clippy::disallowed_types, reason = "reads a sequence of the broker's own documents")]
 fn comparable(body: &str) -> Vec<Value> {
     let mut values: Vec<Value> =
         serde_json::Deserializer::from_str(body).into_iter().map(Result::unwrap).collect();

@@ -70,7 +70,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/registry", "registry", &["json", "schema"]),
     ("broker/client", "client", &["protocol", "cluster", "reactor", "json", "security", "schema"]),
     ("broker/tiering", "tiering", &["protocol", "storage", "json"]),
-    ("broker/tuning", "tuning", &["storage", "reactor", "json"]),
+    ("broker/tuning", "tuning", &["storage", "reactor"]),
     ("broker/cli", "cli", &["protocol", "cluster", "json", "security", "schema", "client", "tuning"]),
     ("broker/http", "http-api", &["protocol", "cluster", "json", "security", "schema", "client", "fairness"]),
     (
@@ -110,16 +110,6 @@ const CRATES: &[(&str, &str, &[&str])] = &[
 const WORDS: &[(&str, &[&str])] = &[
     ("glommio::", &["broker/reactor/", "bench-harness/"]),
     ("io_uring::", &["broker/reactor/", "bench-harness/"]),
-    // Clippy bans these too, but not in the many modules that it allows to use files or the clock.
-    ("serde_json::from_reader", JSON_PARSERS),
-    ("serde_json::from_slice", JSON_PARSERS),
-    ("serde_json::from_str", JSON_PARSERS),
-    ("serde_json::from_value", JSON_PARSERS),
-    // Clippy cannot ban one implementation of a trait.
-    ("Value::deserialize", JSON_PARSERS),
-    ("Value::from_str", JSON_PARSERS),
-    ("parse::<Value>", JSON_PARSERS),
-    ("parse::<serde_json::Value>", JSON_PARSERS),
     ("dbg!", &[]),
     ("todo!", &[]),
     ("unimplemented!", &[]),
@@ -128,8 +118,6 @@ const WORDS: &[(&str, &[&str])] = &[
     ("print!", PRINTERS),
     ("eprint!", PRINTERS),
 ];
-const JSON_PARSERS: &[&str] =
-    &["broker/json/", "bench-harness/", "broker/test-broker/", "protocol/test-vectors/", "/tests/"];
 const PRINTERS: &[&str] = &[
     "/build.rs",
     "broker/cli/",

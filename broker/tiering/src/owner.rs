@@ -62,7 +62,7 @@ impl Owner {
     fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
         let corrupt = || StoreError::new(ErrorKind::Corrupt, format!("the object {OWNER_KEY} is corrupt"));
         let Document { version, cluster_id, metadata_topic_id } =
-            json::from_slice(bytes).map_err(|_| corrupt())?;
+            serde_json::from_slice(bytes).map_err(|_| corrupt())?;
         if version != VERSION {
             let message = format!("the object {OWNER_KEY} has the unsupported version {version}");
             return Err(StoreError::new(ErrorKind::Unsupported, message));

@@ -54,7 +54,7 @@ impl AssignmentFile {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let mut file: Self = json::from_str(text).map_err(|error| error.to_string())?;
+        let mut file: Self = serde_json::from_str(text).map_err(|error| error.to_string())?;
         if let Some(version) = file.version.filter(|version| *version != VERSION) {
             return Err(format!("version {version} is not supported"));
         }

@@ -155,7 +155,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn read_partitions(path: &Path) -> Result<Vec<PartitionSelection>, Failure> {
     let invalid = |why: String| Failure::usage(format!("{}: {why}", path.display()));
-    let file: PartitionFile = json::from_str(&read_file(path)?).map_err(|it| invalid(it.to_string()))?;
+    let file: PartitionFile =
+        serde_json::from_str(&read_file(path)?).map_err(|it| invalid(it.to_string()))?;
     if file.partitions.is_empty() {
         return Err(invalid("no partition is listed".to_owned()));
     }

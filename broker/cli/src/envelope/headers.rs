@@ -47,7 +47,7 @@ impl<'de> Visitor<'de> for JsonHeaders {
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
         while let Some(Literal(item)) = items.next_element()? {
             if item.is_object() && item.get(super::BASE64).is_none() {
-                let header = json::from_value::<RpkHeader>(item);
+                let header = serde_json::from_value::<RpkHeader>(item);
                 let header = header.map_err(|error| A::Error::custom(format!("headers: {error}")))?;
                 self.0.push((header.key.0, header.value.0));
             } else {

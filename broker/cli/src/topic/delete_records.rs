@@ -151,7 +151,7 @@ fn offset(text: &str) -> Result<i64, &'static str> {
 /// Returns the offsets by topic and partition.
 fn read_offsets(path: &Path) -> Result<BTreeMap<String, BTreeMap<i32, i64>>, Failure> {
     let invalid = |why: String| Failure::usage(format!("{}: {why}", path.display()));
-    let file: OffsetFile = json::from_str(&read_file(path)?).map_err(|it| invalid(it.to_string()))?;
+    let file: OffsetFile = serde_json::from_str(&read_file(path)?).map_err(|it| invalid(it.to_string()))?;
     let mut listed: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
     for OffsetEntry { topic, partition, offset } in file.partitions {
         if offset < END {

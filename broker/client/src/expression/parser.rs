@@ -198,7 +198,7 @@ impl<'a> Parser<'a> {
         let length = self.rest[1..].find(is_end).ok_or_else(|| self.error("the quote is not closed"))?;
         let (text, rest) = self.rest.split_at(length + 2);
         let text = match quote {
-            '"' => json::from_str(text)
+            '"' => serde_json::from_str(text)
                 .map_err(|_| self.error("the text has an invalid escape or a control character"))?,
             _ => text[1..=length].to_owned(),
         };

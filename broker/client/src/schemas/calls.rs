@@ -221,9 +221,9 @@ impl Client {
         let body = body.map(|it| it.to_string()).unwrap_or_default();
         let response = self.registry_request(method, target, body.into())?;
         if response.status == 200 {
-            return Ok(json::from_slice(&response.body)?);
+            return Ok(serde_json::from_slice(&response.body)?);
         }
-        let Rejection { error_code: code, message } = json::from_slice(&response.body)?;
+        let Rejection { error_code: code, message } = serde_json::from_slice(&response.body)?;
         Err(RegistryError::Rejected { status: response.status.unsigned_abs(), code, message })
     }
 }

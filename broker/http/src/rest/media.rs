@@ -86,7 +86,7 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, RestErr
     // Records are borrowed from the body, so it is not decoded into a copy.
     let body = body.strip_prefix(json::text::BYTE_ORDER_MARK.as_bytes()).unwrap_or(body);
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
-    json::from_slice(body).map_err(|error| match error.is_data() {
+    serde_json::from_slice(body).map_err(|error| match error.is_data() {
         true => RestError::new(422, error.to_string()),
         false => RestError::bad_request(error),
     })

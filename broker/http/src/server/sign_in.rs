@@ -201,7 +201,7 @@ impl Server {
             ));
         }
         let body = read_body(headers, body, BODY_BYTES_MAX).await?;
-        let fields = json::from_slice(&body)
+        let fields = serde_json::from_slice(&body)
             .map(|it: SignIn| (it.user, it.password, it.token, it.authorization_response));
         let mut cookies = Vec::new();
         let identity = match fields {

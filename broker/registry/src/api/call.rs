@@ -33,7 +33,7 @@ impl<'a> Call<'a> {
         }
         let invalid = |why: String| Code::BadRequest.with(format!("Invalid request body: {why}"));
         let body = json::text::decode(self.body).map_err(|error| invalid(error.to_string()))?;
-        json::from_str(&body).map_err(|error| invalid(error.to_string()))
+        serde_json::from_str(&body).map_err(|error| invalid(error.to_string()))
     }
 
     /// Responds with the requested page of a list.

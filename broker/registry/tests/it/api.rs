@@ -280,7 +280,7 @@ fn protobuf_takes_descriptors_and_built_in_imports_and_may_lose_a_map() {
     let mut node = Node::default();
     let mut post = |target, text: &str| {
         let body = json!({"schemaType": "PROTOBUF", "schema": text}).to_string();
-        json::from_str::<serde_json::Value>(&node.send("POST", target, body.as_bytes()).body).unwrap()
+        serde_json::from_str::<serde_json::Value>(&node.send("POST", target, body.as_bytes()).body).unwrap()
     };
     let start = r#"syntax = "proto3"; import "google/type/date.proto"; message M { google.type.Date d = 1;"#;
     assert_eq!(post("/subjects/a/versions", &format!("{start} map<string, int32> m = 2; }}"))["id"], 1);

@@ -86,9 +86,9 @@ impl Node {
                 continue;
             }
             let response = self.send_as(permits, method, target, body.unwrap_or_default().as_bytes());
-            let actual: Value = json::from_str(&response.body).unwrap_or_default();
+            let actual: Value = serde_json::from_str(&response.body).unwrap_or_default();
             let actual = actual.get("error_code").unwrap_or(&actual);
-            let expected = expected.map(|it| json::from_str(&expand(it)).unwrap());
+            let expected = expected.map(|it| serde_json::from_str(&expand(it)).unwrap());
             let is_expected = expected.map_or(response.status < 300, |it| includes(actual, &it));
             assert!(is_expected, "{line}\n{}", response.body);
             responses += &response.body;

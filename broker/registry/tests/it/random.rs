@@ -28,7 +28,7 @@ fn compaction_changes_no_response_and_frees_no_id() {
             let everything = compacted.send("GET", EVERYTHING, b"");
             assert_eq!(everything, original.send("GET", EVERYTHING, b""), "{case}");
             let mut ids = BTreeSet::new();
-            for version in json::from_str::<Vec<Value>>(&everything.body).unwrap() {
+            for version in serde_json::from_str::<Vec<Value>>(&everything.body).unwrap() {
                 let id = (version["subject"].as_str().unwrap().starts_with(":.x:"), version["id"].as_i64());
                 assert_eq!(*guids.entry(id).or_insert(version["guid"].clone()), version["guid"], "{case}");
                 ids.insert(id);
@@ -55,7 +55,7 @@ fn corrupt_records_and_requests_leave_a_working_registry() {
             let response = node.send(&exchange.method, &String::from_utf8_lossy(&target), &body);
             assert!(response.status < 500, "seed {seed}: {response:?}");
         }
-        let versions: Vec<Value> = json::from_str(&node.send("GET", EVERYTHING, b"").body).unwrap();
+        let versions: Vec<Value> = serde_json::from_str(&node.send("GET", EVERYTHING, b"").body).unwrap();
         assert_eq!(versions.len(), node.registry.counts().versions, "seed {seed}");
     }
 }

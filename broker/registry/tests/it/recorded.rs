@@ -18,12 +18,12 @@ pub(crate) struct Exchange {
 
 pub(crate) fn exchanges() -> Vec<Exchange> {
     let lines = include_str!("../fixtures/registry-exchanges.jsonl").lines();
-    lines.map(|line| json::from_str(line).unwrap()).collect()
+    lines.map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 pub(crate) fn records() -> Vec<Record> {
     let record = |line| {
-        let fields: Value = json::from_str(line).unwrap();
+        let fields: Value = serde_json::from_str(line).unwrap();
         Record {
             key: fields["key"].as_str().unwrap().into(),
             value: fields["value"].as_str().map(Into::into),
@@ -57,7 +57,7 @@ fn check(node: &mut Node, Exchange { method, path, body, status, response }: &Ex
     let actual = node.send(method, path, body.to_string().as_bytes());
     assert_eq!(actual.status, *status, "{method} {path}: {}", actual.body);
     let actual =
-        if response.is_string() { actual.body.into() } else { json::from_str(&actual.body).unwrap() };
+        if response.is_string() { actual.body.into() } else { serde_json::from_str(&actual.body).unwrap() };
     assert_eq!(comparable("", &actual), comparable("", response), "{method} {path}");
 }
 

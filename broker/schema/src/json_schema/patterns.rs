@@ -90,9 +90,7 @@ impl Patterns {
 
     fn compile(&mut self, text: &str, cancellation: &Cancellation<'_>) -> Result<Program, Refusal> {
         // Other registries accept Java's syntax, which the parser mostly shares.
-        let plain = dialect::rewrite(text);
-        let translated = jsonschema_regex::to_rust_regex(&plain).unwrap_or(plain.as_str().into());
-        let expr = Expr::parse_tree(&translated).map_err(|_| Refusal::Invalid)?.expr;
+        let expr = Expr::parse_tree(&dialect::translate(text)).map_err(|_| Refusal::Invalid)?.expr;
         let limit = if self.is_stored { STORED_INSTRUCTIONS_MAX } else { INSTRUCTIONS_MAX };
         compiler::compile(&expr, limit, &mut self.classes, &mut self.instructions, cancellation)
     }

@@ -1,6 +1,6 @@
 //! Resolves a `$ref` within the schema, its registered references and the built-in meta-schemas.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ptr;
 
 use percent_encoding::percent_decode_str;
@@ -86,7 +86,7 @@ impl<'a> Resources<'a> {
         let mut pending = vec![(root, document)];
         while let Some((value, parent)) = pending.pop() {
             self.list[parent].add_anchors(value);
-            for child in self.list[parent].draft.subresources_of(value) {
+            for child in children_of(value, self.list[parent].draft) {
                 let draft = draft_of(child, self.list[parent].draft);
                 let base = id_of(child, draft).and_then(|id| join(&self.list[parent].base, id));
                 let base = base.filter(|_| self.list.len() < RESOURCES_MAX);
@@ -127,9 +127,17 @@ impl<'a> Resource<'a> {
     }
 }
 
-/// A custom meta-schema cannot be fetched, so it is ignored.
+/// The subschemas that can have identifiers and anchors. From draft 2019-09 on, those of `dependencies` cannot.
+fn children_of(schema: &Value, draft: Draft) -> impl Iterator<Item = &Value> {
+    let members = schema["dependencies"].as_object().filter(|_| draft >= Draft::Draft201909);
+    let obsolete: HashSet<_> = members.into_iter().flatten().map(|(_, it)| ptr::from_ref(it)).collect();
+    draft.subresources_of(schema).filter(move |child| !obsolete.contains(&ptr::from_ref(*child)))
+}
+
+/// A custom meta-schema cannot be fetched, so it is ignored. So is OpenAPI's, although the library knows it.
 fn draft_of(schema: &Value, default: Draft) -> Draft {
-    Some(default.detect(schema)).filter(|draft| *draft <= Draft::Draft202012).unwrap_or(default)
+    let uri = schema["$schema"].as_str().filter(|uri| uri.contains("://json-schema.org/"));
+    uri.map(Draft::from_schema_uri).filter(|draft| *draft <= Draft::Draft202012).unwrap_or(default)
 }
 
 fn id_of(schema: &Value, draft: Draft) -> Option<&str> {

@@ -17,13 +17,10 @@ use crate::notation::Notation;
 pub(super) fn parse(descriptor: &MessageDescriptor, json: &str) -> Result<DynamicMessage, PayloadError> {
     let text = normalize(descriptor, json)?;
     let mut track = serde_path_to_error::Track::new();
-    let message = json::from_str_with(&text, |parser| {
-        DynamicMessage::deserialize(
-            descriptor.clone(),
-            serde_path_to_error::Deserializer::new(parser, &mut track),
-        )
-    });
-    message.map_err(|error| {
+    let mut parser = serde_json::Deserializer::from_str(&text);
+    let tracked = serde_path_to_error::Deserializer::new(&mut parser, &mut track);
+    let message = DynamicMessage::deserialize(descriptor.clone(), tracked);
+    message.and_then(|message| parser.end().map(|()| message)).map_err(|error| {
         // The root is printed as a dot.
         let (path, reason) = (track.path().to_string(), error.to_string());
         // The position is not one in the caller's text.

@@ -53,7 +53,7 @@ pub(crate) fn check_canonical(format: Format) {
 }
 
 fn read(path: &Path) -> Vec<Value> {
-    std::fs::read_to_string(path).unwrap().lines().map(|line| json::from_str(line).unwrap()).collect()
+    std::fs::read_to_string(path).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 fn schema_of(format: Format, case: &Value, text_key: &str, references_key: &str) -> Schema {

@@ -73,7 +73,7 @@ fn a_violation_names_the_field() {
     }
 }
 
-/// Later versions of `jsonschema-regex` and `referencing` read each of these differently.
+/// On their own, `jsonschema-regex` and `referencing` read each of these differently.
 #[test]
 fn stored_schemas_keep_their_meaning() {
     let open_api = "https://spec.openapis.org/oas/3.1/dialect/base";
@@ -97,6 +97,22 @@ fn stored_schemas_keep_their_meaning() {
     })
     .collect();
     assert_eq!(differing, []);
+}
+
+#[test]
+fn brackets_and_hyphens_in_a_class_keep_their_meaning() {
+    for (pattern, valid, invalid) in [
+        (r"^[].*(]+.$", "].*(a", "a."),
+        (r"^[]\d]\d$", "]1", "]٣"),
+        (r"^[^][:space:]]+$", "[:a", "a b"),
+        (r"^[]a-c&&[^b]]$", "]", "b"),
+        (r"^\[][a[]$", "[][", "[]]"),
+        (r"^[\x41-\x5A--_]+$", "A-_", "0"),
+    ] {
+        let schema = parse(&json!({"pattern": pattern}));
+        let is_valid = |text| violation(&schema, &json!(text)).is_empty();
+        assert_eq!([valid, invalid].map(is_valid), [true, false], "{pattern}");
+    }
 }
 
 #[test]
@@ -191,7 +207,7 @@ fn on_demand_the_official_test_suite_passes() {
         for (file, text) in
             files.iter().filter(|it| !it.0.contains("optional") && !it.0.contains("vocabulary"))
         {
-            for mut group in json::from_str::<Vec<Value>>(text).unwrap() {
+            for mut group in serde_json::from_str::<Vec<Value>>(text).unwrap() {
                 if let Some(schema) = group["schema"].as_object_mut() {
                     schema.entry("$schema").or_insert(uri.into());
                 }

@@ -136,7 +136,7 @@ fn verified_claims(token: &str, keys: &Jwks) -> Result<Object, TokenError> {
 
 fn decode(part: &str) -> Result<Object, TokenError> {
     let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| TokenError::Malformed)?;
-    json::from_slice(&bytes).map_err(|_| TokenError::Malformed)
+    serde_json::from_slice(&bytes).map_err(|_| TokenError::Malformed)
 }
 
 /// Checks that the token is valid now, and returns its expiry time.

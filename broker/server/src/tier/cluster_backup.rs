@@ -97,7 +97,7 @@ impl Header {
 
     pub(super) fn decode(backup: &Backup) -> Result<Self, Box<dyn Error>> {
         let (_, header) = backup.entries.first().ok_or("it has no header")?;
-        Ok(json::from_slice(header)?)
+        Ok(serde_json::from_slice(header)?)
     }
 
     /// Whether a node with `config` would allow requests that this cluster denied.

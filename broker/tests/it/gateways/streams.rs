@@ -33,7 +33,6 @@ impl Stream {
     }
 
     /// `None` at the end of the response.
-    #[allow(clippy::disallowed_types, reason = "reads a sequence of the broker's own documents")]
     pub(super) fn report(&mut self) -> Option<Value> {
         if self.reports.is_empty() {
             let length = self.socket.by_ref().lines().next().unwrap().unwrap();

@@ -27,7 +27,7 @@ pub struct Manifest {
 impl Manifest {
     /// Decodes the object at `key`, which must be the key of the segment that it describes.
     pub fn decode(key: &str, bytes: &[u8]) -> Result<Self, StoreError> {
-        let document: Document = json::from_slice(bytes).map_err(|error| {
+        let document: Document = serde_json::from_slice(bytes).map_err(|error| {
             corrupt(key, &format!("invalid manifest at line {}, column {}", error.line(), error.column()))
         })?;
         if let Some(feature) = document.unsupported_feature() {

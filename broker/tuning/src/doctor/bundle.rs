@@ -76,7 +76,7 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
         let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(File::open(&path).unwrap()));
         archive.unpack(&fixture.root).unwrap();
-        let found: Value = json::from_str(&fixture.read("/millstream-bundle/facts.json")).unwrap();
+        let found: Value = serde_json::from_str(&fixture.read("/millstream-bundle/facts.json")).unwrap();
         assert_eq!(found, json!({ "open": [{ "path": "/a1/[hidden]/[hidden]" }, 1] }));
     }
 

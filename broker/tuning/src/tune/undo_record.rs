@@ -29,7 +29,7 @@ impl UndoRecord {
 
     /// Accepts the file only as a whole, so that nothing is restored from one that was corrupted.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let record: Self = json::from_slice(bytes).map_err(|error| error.to_string())?;
+        let record: Self = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         if record.version != VERSION {
             return Err(format!("its version is {}, not {VERSION}", record.version));
         }

@@ -7,8 +7,8 @@ use client::fetch::Consumed;
 use client::schemas::RegistryError;
 use protocol::records::record::Record;
 use schema::framing::Part;
+use serde::de::IgnoredAny;
 use serde_json::json;
-use serde_json::value::RawValue;
 
 use crate::rest::call::Call;
 use crate::rest::converter::{Converter, Schemas};
@@ -136,9 +136,9 @@ fn embed_json(bytes: &[u8]) -> Result<String, RestError> {
     let text = json::text::decode(if bytes.is_empty() { b"null" } else { bytes }).map_err(|why| {
         undecodable(format!("invalid JSON: it is not valid {} at {}", why.encoding, why.at))
     })?;
-    let json: &RawValue = json::from_str(&text).map_err(|why| undecodable(format!("invalid JSON: {why}")))?;
+    serde_json::from_str::<IgnoredAny>(&text).map_err(|why| undecodable(format!("invalid JSON: {why}")))?;
     // Valid JSON has line breaks only between tokens.
-    Ok(json.get().replace(['\r', '\n'], ""))
+    Ok(text.trim_ascii().replace(['\r', '\n'], ""))
 }
 
 /// A client may skip a record that is undecodable, so an outage or a denial must not look like one.
@@ -163,6 +163,8 @@ mod tests {
             embed_json(b"\xef\xbb\xbf{\"b\":1.50,\r\n\"a\":\"\\n\"}\n").unwrap(),
             r#"{"b":1.50,"a":"\n"}"#
         );
+        let reserved = json::testing::stack_overflow();
+        assert_eq!(embed_json(reserved.as_bytes()).unwrap(), reserved);
         for invalid in [&b"1,\"offset\":7"[..], b"\"a\nb\"", b"\"\xff\"", &[b'['; 100_000]] {
             assert_eq!(embed_json(invalid).unwrap_err().error_code, UNDECODABLE);
         }

@@ -153,7 +153,7 @@ pub(super) fn string(value: &RawValue) -> Option<Cow<'_, [u8]>> {
     let quoted = value.get().strip_prefix('"')?.strip_suffix('"')?.as_bytes();
     match memchr(b'\\', quoted) {
         None => Some(quoted.into()),
-        Some(_) => Some(json::from_str::<String>(value.get()).ok()?.into_bytes().into()),
+        Some(_) => Some(serde_json::from_str::<String>(value.get()).ok()?.into_bytes().into()),
     }
 }
 
@@ -229,13 +229,13 @@ mod tests {
 
     #[test]
     fn compacting_keeps_strings_and_numbers() {
-        let value = json::from_str("{ \"z \\\" \" :\r\n [1.50, 1e400],\t\"a\": \"\\\\\" }").unwrap();
+        let value = serde_json::from_str("{ \"z \\\" \" :\r\n [1.50, 1e400],\t\"a\": \"\\\\\" }").unwrap();
         assert_eq!(*compact(value), *br#"{"z \" ":[1.50,1e400],"a":"\\"}"#);
     }
 
     #[test]
     fn a_list_of_records_is_bounded() {
-        let parses = |count| json::from_str::<Records<u8>>(&format!("{:?}", vec![0; count])).is_ok();
+        let parses = |count| serde_json::from_str::<Records<u8>>(&format!("{:?}", vec![0; count])).is_ok();
         assert_eq!([0, 1, RECORDS_MAX, RECORDS_MAX + 1].map(parses), [false, true, true, false]);
     }
 }

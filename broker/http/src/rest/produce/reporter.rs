@@ -230,7 +230,7 @@ impl<'a> Reporter<'a> {
             return Err(RestError::bad_request("records are JSON objects, with no commas between them"));
         }
         let json = str::from_utf8(json).map_err(RestError::bad_request)?;
-        let record: Record<'_> = json::from_str(json).map_err(RestError::bad_request)?;
+        let record: Record<'_> = serde_json::from_str(json).map_err(RestError::bad_request)?;
         self.writer.check_partition(record.partition_id)?;
         let timestamp_ms = record.timestamp.map_or_else(|| Ok(now_ms()), parse_time)?;
         let headers = encode_headers(record.headers, &mut self.writer.converter);
@@ -324,7 +324,7 @@ pub(super) fn write_line(lines: &mut Vec<u8>, report: &impl Serialize) {
 }
 
 fn parse_time(json: &RawValue) -> Result<i64, RestError> {
-    let text = json::from_str::<Text<'_>>(json.get()).ok();
+    let text = serde_json::from_str::<Text<'_>>(json.get()).ok();
     let time_ms = text.and_then(|text| client::time::parse_time_with_offset(&text.0));
     let invalid =
         || RestError::bad_request("`timestamp` is not a time since 1970, like \"2025-01-31T12:00:00Z\"");

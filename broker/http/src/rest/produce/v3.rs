@@ -96,7 +96,7 @@ pub(super) async fn produce_batch(
     let body = call.read(body).await?;
     let progress = call.run(move |call, caller| {
         let Batch { entries: Records(entries) } = media::parse(&body)?;
-        let ids = entries.iter().map(|entry| json::from_str(entry.get()).map(|Entry { id }| id).ok());
+        let ids = entries.iter().map(|entry| serde_json::from_str(entry.get()).map(|Entry { id }| id).ok());
         let ids: Vec<String> = ids.collect::<Option<_>>().unwrap_or_default();
         if ids.iter().collect::<HashSet<_>>().len() < entries.len() {
             return Err(RestError::bad_request("every entry needs a distinct string as its `id`"));

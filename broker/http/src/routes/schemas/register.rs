@@ -120,7 +120,7 @@ fn register_as(
     let mut body = json!(schema);
     body["version"] = version.into();
     let response = client.registry_request("POST", &target, body.to_string().into())?;
-    match json::from_slice(&response.body).map_err(RegistryError::Malformed)? {
+    match serde_json::from_slice(&response.body).map_err(RegistryError::Malformed)? {
         Outcome::Registered { id } => Ok(id),
         Outcome::Rejected { message, .. } if message.starts_with("The next version") => Err(changed(subject)),
         Outcome::Rejected { error_code: code, message } => {

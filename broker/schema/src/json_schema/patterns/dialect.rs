@@ -1,16 +1,42 @@
 //! Rewrites the spellings that Java and JavaScript share, but that the engine refuses or reads differently.
 
-pub(super) fn rewrite(pattern: &str) -> String {
+/// Returns the pattern in the engine's syntax.
+pub(super) fn translate(pattern: &str) -> String {
+    let plain = rewrite(pattern);
+    let translated = jsonschema_regex::to_rust_regex(&plain).unwrap_or(plain.as_str().into());
+    translated.replace(&format!("{FILLER}]"), "]")
+}
+
+fn rewrite(pattern: &str) -> String {
     let (tokens, mut out) = (tokens(pattern), String::new());
     let (mut rest, mut is_in_class) = (&tokens[..], false);
+    // Where the current class starts in `out`, and how many open classes have `]` as their first character.
+    let (mut class_start, mut bracket_depth) = (0, 0_usize);
     while let [first, ..] = *rest {
+        match first {
+            "[" if !is_in_class => class_start = out.len(),
+            // As in Java, `[^]]` excludes a bracket. The translation would replace `[]` and `[^]`.
+            "]" if is_in_class && matches!(&out[class_start..], "[" | "[^") => {
+                out += FILLER;
+                bracket_depth += 1;
+            }
+            "]" if !is_in_class => bracket_depth = bracket_depth.saturating_sub(1),
+            // The translation takes the rest of such a class for text outside it.
+            "." | "(" | ")" | "*" | "+" | "?" | "{" | "}" if bracket_depth > 0 && !is_in_class => out += r"\",
+            _ => {}
+        }
         let (count, text) = match *rest {
             // As in `[\w-.]`, where the hyphen cannot form a range.
             [_, "-", ..] if is_in_class && is_class_escape(first) => (2, format!(r"{first}\-")),
             ["-", next, ..] if is_in_class && is_class_escape(next) => (1, r"\-".to_owned()),
             // The engine takes these for word boundaries.
             [r"\<" | r"\>", ..] => (1, first[1..].to_owned()),
-            _ => without_surrogates(rest, is_in_class).unwrap_or_else(|| (1, first.to_owned())),
+            _ if let Some(replacement) = without_surrogates(rest, is_in_class) => replacement,
+            // In `[\x41-\x5A--_]`, the translation would start a range at the hyphens.
+            [_, "-", end, "-", "-", ..] if is_in_class && matches!(end.get(..2), Some(r"\u" | r"\x")) => {
+                (5, format!(r"{first}-{end}-\-"))
+            }
+            _ => (1, first.to_owned()),
         };
         is_in_class = first == "[" || is_in_class && first != "]";
         out += &text;
@@ -46,8 +72,9 @@ fn tokens(mut rest: &str) -> Vec<&str> {
     let mut tokens = Vec::new();
     while !rest.is_empty() {
         let length = match rest.as_bytes() {
-            [b'\\', b'p' | b'P' | b'u', b'{', ..] => rest.find('}').map(|at| at + 1),
+            [b'\\', b'p' | b'P' | b'u' | b'U' | b'x', b'{', ..] => rest.find('}').map(|at| at + 1),
             [b'\\', b'u', ..] => rest.char_indices().nth(6).map(|it| it.0),
+            [b'\\', b'x', ..] => rest.char_indices().nth(4).map(|it| it.0),
             [b'\\', ..] => rest.char_indices().nth(2).map(|it| it.0),
             _ => rest.chars().next().map(char::len_utf8),
         };
@@ -58,4 +85,6 @@ fn tokens(mut rest: &str) -> Vec<&str> {
     tokens
 }
 
+/// Keeps a class from looking empty during the translation. Nobody else spells a bracket like this.
+const FILLER: &str = r"\x{000005D}";
 const NOTHING: &str = r"\P{Any}";

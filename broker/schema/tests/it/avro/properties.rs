@@ -81,7 +81,7 @@ fn printing_is_stable_and_keeps_the_meaning() {
 
 #[test]
 fn valid_payloads_survive_both_conversions() {
-    let read = |json: &str| json::from_str::<Value>(json).unwrap();
+    let read = |json: &str| serde_json::from_str::<Value>(json).unwrap();
     for seed in 0..500 {
         let mut random = Random::new(seed);
         let (schema, label, value) = sample(&mut random, 0);

@@ -90,7 +90,7 @@ fn a_keyword_that_confluent_does_not_analyze_may_only_loosen() {
     let list = r##"{"$id":"l","items":{"$dynamicRef":"#t"},"$defs":{"t":{"$dynamicAnchor":"t"}}}"##;
     let mut wrong = Vec::new();
     for line in UNANALYZED.replace("\\\n", "").replace("LIST", list).trim().lines() {
-        let mut values = line.split_whitespace().map(|it| json::from_str::<Value>(it).unwrap());
+        let mut values = line.split_whitespace().map(|it| serde_json::from_str::<Value>(it).unwrap());
         let [tight, loose] = [(); 2].map(|()| {
             let mut schema = values.next().unwrap();
             (schema["$schema"], schema["$id"]) = (DRAFT_2020.into(), "http://localhost/root".into());

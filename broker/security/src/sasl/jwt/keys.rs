@@ -61,7 +61,7 @@ impl Jwks {
     pub fn parse(text: &[u8]) -> Result<Self, String> {
         // Omit the parser's message: it may quote the document, which could be a secret file configured by
         // mistake.
-        json::from_slice(text).map_err(|error| {
+        serde_json::from_slice(text).map_err(|error| {
             format!("not a JSON Web Key Set (line {}, column {})", error.line(), error.column())
         })
     }

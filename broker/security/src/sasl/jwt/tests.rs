@@ -136,13 +136,13 @@ fn keys_headers_and_claims_are_validated_as_in_kafka() {
         let keys = Jwks::parse(format!(r#"{{"keys":[{}]}}"#, changed(public, key)).as_bytes()).unwrap();
         let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature));
         let user = validate(&token, &keys, &config, 1_800_000_000_000).ok().map(|bearer| bearer.user);
-        assert_eq!(user, json::from_str::<Option<String>>(expected).unwrap(), "{row}");
+        assert_eq!(user, serde_json::from_str::<Option<String>>(expected).unwrap(), "{row}");
     }
 }
 
 #[test]
 fn numbers_of_keys_may_have_leading_zeros_and_padding() {
-    let mut set: Value = json::from_slice(JWKS).unwrap();
+    let mut set: Value = serde_json::from_slice(JWKS).unwrap();
     for key in set["keys"].as_array_mut().unwrap() {
         for name in ["n", "e", "x", "y"] {
             let Some(number) = key[name].as_str() else { continue };

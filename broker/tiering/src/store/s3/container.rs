@@ -86,7 +86,7 @@ impl ContainerCredentials {
         let body = self.client.execute(request).await?.into_body().bytes().await?;
         // The parser's message could quote a secret.
         let document: Document =
-            json::from_slice(&body).map_err(|_| "the agent's response has no access key")?;
+            serde_json::from_slice(&body).map_err(|_| "the agent's response has no access key")?;
         let Document { access_key_id, secret_access_key, token } = document;
         Ok(AwsCredential { key_id: access_key_id, secret_key: secret_access_key, token })
     }
