@@ -1,11 +1,15 @@
 //! The properties of a data directory's filesystem that decide how it is written and synced. They are read
 //! once, at startup.
 
+use std::collections::HashMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use procfs_core::process::MountInfo;
 use rustix::fs::{AtFlags, CWD, FsWord, StatxFlags, major, minor, statfs, statx};
+
+type MountOptions = HashMap<String, Option<String>>;
 
 const EXT4_MAGIC: FsWord = 0xef53;
 const XFS_MAGIC: FsWord = 0x5846_5342;
@@ -46,16 +50,18 @@ impl FileSystem {
         match statfs(dir).map(|it| it.f_type) {
             Ok(XFS_MAGIC) => Self { shared_sync: Some(SharedSync::Journal), ..Self::default() },
             Ok(EXT4_MAGIC) => {
-                let mount = Mount::of(dir).unwrap_or_default();
-                Self::ext4(has_journal(dir), &mount.options, mount.holds_only(dir))
+                let mount = mount_of(dir);
+                let is_dedicated = mount.as_ref().is_some_and(|it| holds_only(it, dir));
+                Self::ext4(has_journal(dir), &mount.map_or_default(|it| it.super_options), is_dedicated)
             }
             _ => Self::default(),
         }
     }
 
     /// If it is unknown whether there is a journal, each choice is the one that is safe in both cases.
-    fn ext4(has_journal: Option<bool>, options: &str, is_dedicated: bool) -> Self {
-        let has = |option| options.split(',').any(|it| it == option);
+    fn ext4(has_journal: Option<bool>, options: &MountOptions, is_dedicated: bool) -> Self {
+        let has = |option| options.contains_key(option);
+        let journals_data = options.get("data").is_some_and(|it| it.as_deref() == Some("journal"));
         let shared_sync = Some(match has_journal {
             Some(true) => SharedSync::Journal,
             _ if is_dedicated => SharedSync::Syncfs,
@@ -63,7 +69,7 @@ impl FileSystem {
         });
         let inline = match has_journal {
             Some(false) => Inline::All,
-            _ if has("lazytime") && !has("data=journal") => Inline::Overwrites,
+            _ if has("lazytime") && !journals_data => Inline::Overwrites,
             _ => Inline::None,
         };
         Self { shared_sync, inline, discards_at_once: has_journal == Some(false) && has("discard") }
@@ -77,45 +83,26 @@ fn has_journal(dir: &Path) -> Option<bool> {
     Some(task.ok()?.trim().parse::<u32>().is_ok())
 }
 
-/// A line of `/proc/self/mountinfo`.
-#[derive(Debug, Default)]
-pub(crate) struct Mount {
-    /// The filesystem's directory that is mounted.
-    root: String,
-    point: String,
-    pub(crate) kind: String,
-    pub(crate) source: String,
-    /// Those of the filesystem, not of this mount of it.
-    options: String,
+/// Returns the mount that contains `path` (needs Linux 5.8).
+pub(crate) fn mount_of(path: &Path) -> Option<MountInfo> {
+    let metadata = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).ok()?;
+    let id = (metadata.stx_mask & StatxFlags::MNT_ID.bits() != 0).then_some(metadata.stx_mnt_id)?;
+    find_mount(&fs::read_to_string("/proc/self/mountinfo").ok()?, id)
 }
 
-impl Mount {
-    /// Returns the mount that contains `path` (needs Linux 5.8).
-    pub(crate) fn of(path: &Path) -> Option<Self> {
-        let metadata = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).ok()?;
-        let id = (metadata.stx_mask & StatxFlags::MNT_ID.bits() != 0).then_some(metadata.stx_mnt_id)?;
-        Self::find(&fs::read_to_string("/proc/self/mountinfo").ok()?, id)
-    }
+fn find_mount(mounts: &str, id: u64) -> Option<MountInfo> {
+    mounts.lines().flat_map(MountInfo::from_line).find(|it| u64::try_from(it.mnt_id) == Ok(id))
+}
 
-    fn find(mounts: &str, id: u64) -> Option<Self> {
-        let id = id.to_string();
-        let line = mounts.lines().find(|line| line.split(' ').next() == Some(&id))?;
-        let (before, after) = line.split_once(" - ")?;
-        let mut fields = before.split(' ').skip(3).take(2).chain(after.split(' '));
-        let mut next = || fields.next().map(str::to_owned);
-        Some(Self { root: next()?, point: next()?, kind: next()?, source: next()?, options: next()? })
-    }
-
-    /// Whether the entire filesystem is mounted, and has nothing beside the path to `dir`.
-    fn holds_only(&self, dir: &Path) -> bool {
-        let Ok(dir) = fs::canonicalize(dir) else { return false };
-        let has_one_entry = |parent| {
-            let Ok(entries) = fs::read_dir(parent) else { return false };
-            entries.flatten().filter(|it| it.file_name() != "lost+found").nth(1).is_none()
-        };
-        let mut parents = dir.ancestors().skip(1).take_while(|it| it.starts_with(&self.point));
-        self.root == "/" && dir.starts_with(&self.point) && parents.all(has_one_entry)
-    }
+/// Whether the entire filesystem is mounted, and has nothing beside the path to `dir`.
+fn holds_only(mount: &MountInfo, dir: &Path) -> bool {
+    let Ok(dir) = fs::canonicalize(dir) else { return false };
+    let has_one_entry = |parent| {
+        let Ok(entries) = fs::read_dir(parent) else { return false };
+        entries.flatten().filter(|it| it.file_name() != "lost+found").nth(1).is_none()
+    };
+    let mut parents = dir.ancestors().skip(1).take_while(|it| it.starts_with(&mount.mount_point));
+    mount.root == "/" && dir.starts_with(&mount.mount_point) && parents.all(has_one_entry)
 }
 
 #[cfg(test)]
@@ -124,15 +111,17 @@ mod tests {
 
     use super::*;
 
+    fn mount(root: &str, options: &str) -> MountInfo {
+        MountInfo::from_line(&format!("22 1 254:0 {root} / rw - ext4 /dev/vda {options}")).unwrap()
+    }
+
     #[test]
     fn mount_is_found_by_id() {
         let mounts = "22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw\n\
                       40 22 0:35 /x /data rw - tmpfs data rw,size=1g\n";
-        let find = |id| Mount::find(mounts, id).map(|it| [it.root, it.point, it.kind, it.source, it.options]);
-        assert_eq!(find(22).unwrap(), ["/", "/", "ext4", "/dev/vda", "rw"]);
-        assert_eq!(find(40).unwrap(), ["/x", "/data", "tmpfs", "data", "rw,size=1g"]);
-        assert_eq!(find(2), None);
-        assert!(Mount::of(&std::env::temp_dir()).is_some());
+        let find = |id| find_mount(mounts, id).map(|it| it.fs_type);
+        assert_eq!([22, 40, 2].map(find), [Some("ext4".into()), Some("tmpfs".into()), None]);
+        assert!(mount_of(&std::env::temp_dir()).is_some());
     }
 
     #[test]
@@ -147,7 +136,10 @@ mod tests {
             (None, "rw,discard", false, SyncfsIfCheap, Inline::None, false),
         ] {
             let expected = FileSystem { shared_sync: Some(sync), inline, discards_at_once };
-            assert_eq!(FileSystem::ext4(has_journal, options, is_dedicated), expected);
+            assert_eq!(
+                FileSystem::ext4(has_journal, &mount("/", options).super_options, is_dedicated),
+                expected
+            );
         }
     }
 
@@ -156,8 +148,10 @@ mod tests {
         let dir = TestDir::new("mount");
         let point = fs::canonicalize(dir.path()).unwrap();
         let holds_only_data = |root: &str| {
-            let mount = Mount { root: root.into(), point: point.display().to_string(), ..Mount::default() };
-            mount.holds_only(&point.join("broker/data"))
+            holds_only(
+                &MountInfo { mount_point: point.clone(), ..mount(root, "rw") },
+                &point.join("broker/data"),
+            )
         };
         for path in ["lost+found", "broker/data/a-0", "broker/data/a-1"] {
             fs::create_dir_all(point.join(path)).unwrap();

@@ -20,12 +20,12 @@ use crate::dir_ops::DirOps;
 use crate::file_system::SharedSync;
 use crate::mailbox::Mailbox;
 use crate::pool::{Priority, ThreadPool};
-use crate::{fsyncs, sys};
+use crate::{fsyncs, procfs, sys};
 
 /// Keeps a job short enough to let others run, and not to count as a hang on a slow disk.
 const TARGETS_PER_JOB: usize = 64;
 /// A device writes about this much in the time of one fsync.
-const DIRTY_KIB_PER_FSYNC: usize = 128;
+const DIRTY_BYTES_PER_FSYNC: u64 = 128 << 10;
 
 pub(crate) struct Syncer {
     method: Option<SharedSync>,
@@ -205,12 +205,8 @@ fn path_of(target: &SyncTarget) -> &str {
 
 /// The kernel reports dirty data only for all filesystems together.
 fn is_syncfs_cheap(meminfo: &str, saved_fsyncs: usize) -> bool {
-    let kib = |name| {
-        let value = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
-        value.split_whitespace().next()?.parse::<usize>().ok()
-    };
-    let dirty_kib: Option<usize> = ["Dirty:", "Writeback:"].into_iter().map(kib).sum();
-    dirty_kib.is_some_and(|it| it <= saved_fsyncs * DIRTY_KIB_PER_FSYNC)
+    let dirty: Option<u64> = ["Dirty:", "Writeback:"].into_iter().map(|it| procfs::number(meminfo, it)).sum();
+    dirty.is_some_and(|it| it <= saved_fsyncs as u64 * DIRTY_BYTES_PER_FSYNC)
 }
 
 /// The last attempt of a thread.

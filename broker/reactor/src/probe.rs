@@ -10,7 +10,7 @@ use io_uring::{IoUring, Probe, opcode};
 
 pub use crate::compat::probe::*;
 use crate::limits::{Memlock, raise_memlock};
-use crate::ring;
+use crate::{procfs, ring};
 
 /// The reason why the io_uring runtime cannot run on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -211,7 +211,7 @@ fn sysctl() -> Option<u32> {
 /// Whether a seccomp filter applies to this thread.
 fn seccomp() -> bool {
     let status = fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
-    status.lines().any(|line| line.strip_prefix("Seccomp:").is_some_and(|mode| mode.trim() == "2"))
+    procfs::field(&status, "Seccomp:") == Some("2")
 }
 
 /// The limit that glommio requires, whether or not it uses the memory.

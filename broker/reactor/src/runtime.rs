@@ -1,6 +1,5 @@
 //! Starts and stops the runtime: one thread with one event loop per core.
 
-mod cgroup;
 mod cpu_load;
 mod cpus;
 mod dirs;

@@ -1,15 +1,19 @@
 //! Unmaps the pages of the executable that startup has touched. Relocations and the code that parses
 //! arguments and settings never run again, and would be half of an idle broker's resident memory.
 
+use std::env;
 use std::ops::Range;
-use std::{env, fs};
+use std::path::PathBuf;
+
+use procfs_core::FromRead;
+use procfs_core::process::{MMPermissions, MMapPath, MemoryMap, MemoryMaps};
 
 /// The pages stay in the page cache, so code that runs later is mapped again without I/O.
 pub(super) fn release() {
-    let (Ok(executable), Ok(smaps)) = (env::current_exe(), fs::read_to_string("/proc/self/smaps")) else {
+    let (Ok(executable), Ok(smaps)) = (env::current_exe(), MemoryMaps::from_file("/proc/self/smaps")) else {
         return;
     };
-    for range in unmodified_mappings(&smaps, &executable.to_string_lossy()) {
+    for range in unmodified_mappings(&smaps, executable) {
         // SAFETY: the executable is never unmapped, and the range is read-only and equal to the file, from
         // which the kernel restores it. A failure leaves the pages mapped.
         #[expect(unsafe_code, reason = "madvise has no safe wrapper")]
@@ -19,27 +23,14 @@ pub(super) fn release() {
 
 /// The read-only mappings of a file that have no private pages, such as relocated data or a debugger's
 /// breakpoints.
-fn unmodified_mappings(smaps: &str, path: &str) -> Vec<Range<usize>> {
-    let (mut found, mut current) = (Vec::new(), None);
-    for line in smaps.lines() {
-        let mut words = line.split_ascii_whitespace();
-        let (Some(first), Some(second)) = (words.next(), words.next()) else { continue };
-        if let Some(range) = address_range(first) {
-            let is_of_file = line.find('/').is_some_and(|at| line[at..] == *path);
-            current = (is_of_file && second.starts_with("r-")).then_some(range);
-        } else if matches!(first, "Anonymous:" | "Swap:") && second != "0" {
-            current = None;
-        } else if first == "VmFlags:" {
-            // This is the last line of a mapping.
-            found.extend(current.take());
-        }
-    }
-    found
-}
-
-fn address_range(text: &str) -> Option<Range<usize>> {
-    let (start, end) = text.split_once('-')?;
-    Some(usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?)
+fn unmodified_mappings(smaps: &MemoryMaps, path: PathBuf) -> Vec<Range<usize>> {
+    let path = MMapPath::Path(path);
+    let is_unmodified = |it: &&MemoryMap| {
+        it.pathname == path
+            && it.perms & (MMPermissions::READ | MMPermissions::WRITE) == MMPermissions::READ
+            && ["Anonymous", "Swap"].iter().all(|name| it.extension.map.get(*name) == Some(&0))
+    };
+    smaps.iter().filter(is_unmodified).map(|it| it.address.0 as usize..it.address.1 as usize).collect()
 }
 
 #[cfg(test)]
@@ -60,6 +51,7 @@ mod tests {
         let smaps = mappings.map(|(head, path, anonymous, swap)| {
             format!("{head} 0 fe:00 7  {path}\nAnonymous:  {anonymous} kB\nSwap:  {swap} kB\nVmFlags: rd\n")
         });
-        assert_eq!(unmodified_mappings(&smaps.concat(), "/my bin"), [0x1000..0x2000, 0x2000..0x3000]);
+        let smaps = MemoryMaps::from_read(smaps.concat().as_bytes()).unwrap();
+        assert_eq!(unmodified_mappings(&smaps, "/my bin".into()), [0x1000..0x2000, 0x2000..0x3000]);
     }
 }

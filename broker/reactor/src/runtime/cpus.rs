@@ -1,11 +1,9 @@
 //! The CPUs available to this process: affinity mask and cgroup quota.
 
-use std::fs;
 use std::io;
-use std::path::Path;
 
-use super::cgroup::{self, smallest};
 use crate::affinity;
+use crate::cgroup::Cgroups;
 
 /// The CPUs that this process may use.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,58 +33,28 @@ pub fn allowed_cpus() -> io::Result<AllowedCpus> {
     if cpus.is_empty() {
         return Err(io::Error::other("the CPU affinity mask is empty"));
     }
-    Ok(AllowedCpus { cpus, quota: quota(cgroup::root(), &cgroup::groups()) })
-}
-
-/// Returns the smallest quota of this process's cgroup and its ancestors, in CPUs.
-fn quota(root: &Path, groups: &str) -> Option<f64> {
-    smallest(root, groups, "cpu", v2_limit, v1_limit)
-}
-
-fn v2_limit(group: &Path) -> Option<f64> {
-    let text = fs::read_to_string(group.join("cpu.max")).ok()?;
-    let (quota, period) = text.trim().split_once(' ')?;
-    ratio(quota, period)
-}
-
-fn v1_limit(group: &Path) -> Option<f64> {
-    let quota = fs::read_to_string(group.join("cpu.cfs_quota_us")).ok()?;
-    let period = fs::read_to_string(group.join("cpu.cfs_period_us")).ok()?;
-    ratio(quota.trim(), period.trim())
-}
-
-/// Returns `None` for `max` and `-1`, which mean no limit.
-fn ratio(quota: &str, period: &str) -> Option<f64> {
-    let quota: u32 = quota.parse().ok()?;
-    let period: u32 = period.parse().ok().filter(|period| *period > 0)?;
-    Some(f64::from(quota) / f64::from(period))
+    let quota = Cgroups::of_this_process().cpu_millis().map(|millis| millis as f64 / 1000.0);
+    Ok(AllowedCpus { cpus, quota })
 }
 
 #[cfg(test)]
 mod tests {
+    use test_support::machine::Fixture;
+
     use super::*;
 
     /// Creates cgroup files in a new directory and checks the quota read from them.
-    fn check(files: &[(&str, &str)], groups: &str, expected: Option<f64>) {
-        let root = std::env::temp_dir().join(format!("cgroup-{}-{:x}", std::process::id(), unique(files)));
-        for (path, text) in files {
-            let path = root.join(path);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, text).unwrap();
-        }
-        assert_eq!(quota(&root, groups), expected);
-        let _ = fs::remove_dir_all(root);
-    }
-
-    fn unique(files: &[(&str, &str)]) -> usize {
-        files.as_ptr() as usize
+    fn check(files: &[(&str, &str)], groups: &str, millis: Option<u64>) {
+        let dir = Fixture::empty();
+        files.iter().for_each(|(path, text)| dir.write(path, text));
+        assert_eq!(Cgroups::new(&dir.root, groups).cpu_millis(), millis);
     }
 
     #[test]
     fn v2_uses_the_smallest_limit_of_all_ancestors() {
         let files = [("a/cpu.max", "300000 100000\n"), ("a/b/cpu.max", "max 100000\n")];
-        check(&files, "0::/a/b\n", Some(3.0));
-        check(&[("cpu.max", "150000 100000\n")], "0::/not/visible/here\n", Some(1.5));
+        check(&files, "0::/a/b\n", Some(3000));
+        check(&[("cpu.max", "150000 100000\n")], "0::/not/visible/here\n", Some(1500));
         check(&[("a/cpu.max", "max 100000\n")], "0::/a\n", None);
     }
 
@@ -94,9 +62,11 @@ mod tests {
     fn version_1_reads_the_cpu_controller() {
         let files =
             [("cpu,cpuacct/x/cpu.cfs_quota_us", "50000\n"), ("cpu,cpuacct/x/cpu.cfs_period_us", "100000\n")];
-        check(&files, "3:memory:/x\n2:cpu,cpuacct:/x\n", Some(0.5));
+        check(&files, "3:memory:/x\n2:cpu,cpuacct:/x\n", Some(500));
         let open = [("cpu/x/cpu.cfs_quota_us", "-1\n"), ("cpu/x/cpu.cfs_period_us", "100000\n")];
         check(&open, "2:cpu:/x\n", None);
+        let renamed = [("cpu/cpu.cfs_quota_us", "50000"), ("cpu/cpu.cfs_period_us", "100000")];
+        check(&renamed, "2:cpuacct,cpu:/x\n", Some(500));
         check(&[], "", None);
     }
 

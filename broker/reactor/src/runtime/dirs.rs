@@ -11,7 +11,7 @@ use rustix::io::{ReadWriteFlags, pwritev2};
 use storage::buffer::Buffer;
 use storage::disk::BLOCK_BYTES;
 
-use crate::file_system::Mount;
+use crate::file_system::mount_of;
 
 /// The result of probing one data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +79,8 @@ pub(super) fn inspect(path: &Path) -> io::Result<DirInfo> {
     if !metadata.is_dir() {
         return Err(with_path(io::ErrorKind::NotADirectory.into()));
     }
-    let (filesystem, device) = Mount::of(path).map(|it| (it.kind, it.source)).unzip();
+    let (filesystem, device) =
+        mount_of(path).map(|it| (it.fs_type, it.mount_source.unwrap_or_else(|| "none".into()))).unzip();
     // On a filesystem with several devices or with subvolumes, `st_dev` identifies no real device, so prefer
     // the mount source.
     let source = device.as_ref().and_then(|device| fs::metadata(device).ok()).filter(is_device);

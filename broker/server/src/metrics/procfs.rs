@@ -4,6 +4,9 @@
 use std::fs;
 use std::sync::LazyLock;
 
+use procfs_core::FromRead;
+use procfs_core::process::{Io, Stat};
+use reactor::procfs::number;
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -11,26 +14,19 @@ use crate::metrics::process::ProcessMetrics;
 
 /// `USER_HZ`, the unit of times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
-/// The position of `starttime` among the fields of `/proc/self/stat` that follow the command name.
-const START_TIME_FIELD: usize = 19;
 
 /// Computed once, because alerts take any change for a restart, and the wall clock may be adjusted.
 static START_TIME_SECONDS: LazyLock<Option<f64>> = LazyLock::new(start_time_seconds);
 
 pub fn read() -> ProcessMetrics {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let bytes = |field: &str| {
-        let kib = status.lines().find_map(|line| line.strip_prefix(field))?;
-        Some(kib.trim().strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
-    };
-    let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
-    let io_bytes = |field: &str| io.lines().find_map(|line| line.strip_prefix(field))?.trim().parse().ok();
+    let io = Io::from_file("/proc/self/io").ok();
     ProcessMetrics {
         cpu_seconds: Some(seconds(ClockId::ProcessCPUTime)),
-        resident_bytes: bytes("VmRSS:"),
-        virtual_bytes: bytes("VmSize:"),
-        disk_read_bytes: io_bytes("read_bytes:"),
-        disk_written_bytes: io_bytes("write_bytes:"),
+        resident_bytes: number(&status, "VmRSS:"),
+        virtual_bytes: number(&status, "VmSize:"),
+        disk_read_bytes: io.map(|it| it.read_bytes),
+        disk_written_bytes: io.map(|it| it.write_bytes),
         // The listing includes its own descriptor.
         open_fds: fs::read_dir("/proc/self/fd").ok().map(|fds| fds.skip(1).count() as u64),
         max_fds: getrlimit(Resource::Nofile).current,
@@ -39,8 +35,7 @@ pub fn read() -> ProcessMetrics {
 }
 
 fn start_time_seconds() -> Option<f64> {
-    let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    let ticks: f64 = stat.rsplit_once(')')?.1.split_whitespace().nth(START_TIME_FIELD)?.parse().ok()?;
+    let ticks = Stat::from_file("/proc/self/stat").ok()?.starttime as f64;
     Some(seconds(ClockId::Realtime) - seconds(ClockId::Boottime) + ticks / TICKS_PER_SECOND)
 }
 

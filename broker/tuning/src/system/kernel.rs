@@ -1,8 +1,9 @@
 //! The kernel's version and settings, the machine's memory, and what the kernel runs on.
 
+use reactor::procfs::{field, number};
 use serde::Serialize;
 
-use super::root::{Choice, System, field, kilobytes};
+use super::root::{Choice, System};
 
 /// The clock sources that a process reads without entering the kernel, best first.
 pub const FAST_CLOCKS: [&str; 4] = ["tsc", "arch_sys_counter", "kvm-clock", "hyperv_clocksource_tsc_page"];
@@ -65,8 +66,8 @@ impl System {
 
     pub fn memory(&self) -> Memory {
         let meminfo = self.read("/proc/meminfo").unwrap_or_default();
-        let bytes = |name| kilobytes(field(&meminfo, name)?);
-        let free_pages = field(&meminfo, "HugePages_Free:").and_then(|pages| pages.parse::<u64>().ok());
+        let bytes = |name| number(&meminfo, name);
+        let free_pages = number(&meminfo, "HugePages_Free:");
         Memory {
             total_bytes: bytes("MemTotal:"),
             available_bytes: bytes("MemAvailable:"),

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use reactor::cgroup::{Cgroups, MOUNT_POINT};
+use reactor::procfs::{field, number};
 use reactor::topology::parse_cpu_list;
 use serde::Serialize;
 
-use super::root::{System, field, kilobytes};
+use super::root::System;
 
 /// The value of a limit that is not set.
 pub const UNLIMITED: u64 = u64::MAX;
@@ -69,7 +71,7 @@ impl System {
             allowed_cpus: field(&status, "Cpus_allowed_list:").and_then(parse_cpu_list),
             has_seccomp_filter: field(&status, "Seccomp:").map(|mode| mode != "0"),
             may_lock_memory: capabilities.map(|mask| mask & CAP_IPC_LOCK != 0),
-            swapped_bytes: field(&status, "VmSwap:").and_then(kilobytes),
+            swapped_bytes: number(&status, "VmSwap:"),
             cgroup: self.cgroup(&read("cgroup")),
         }
     }
@@ -97,24 +99,14 @@ impl System {
     }
 
     fn cgroup(&self, groups: &str) -> Cgroup {
-        let cpu = |dir: &Path| {
-            let v1 = |name| self.read(dir.join(name));
-            let v1 = || Some(format!("{} {}", v1("cpu.cfs_quota_us")?, v1("cpu.cfs_period_us")?));
-            let text = self.read(dir.join("cpu.max")).or_else(v1)?;
-            let (quota, period) = text.split_once(' ')?;
-            quota.parse::<u64>().ok()?.checked_mul(1000)?.checked_div(period.parse().ok()?)
-        };
-        let memory = |dir: &Path| {
-            let files = ["memory.max", "memory.high", "memory.limit_in_bytes"].into_iter();
-            // v1 represents "no limit" as a number near 2^63.
-            files.filter_map(|name| self.value(dir.join(name))).filter(|it: &u64| *it < 1 << 62).min()
-        };
-        let smallest = |controller, read: &dyn Fn(&Path) -> Option<u64>| {
-            self.cgroup_dirs(groups, controller).iter().map(|dir| read(dir).unwrap_or(UNLIMITED)).min()
+        let cgroups = Cgroups::new(&self.path(MOUNT_POINT), groups);
+        let if_visible = |controller, limit: Option<u64>| {
+            let is_visible = cgroups.dirs(controller).iter().any(|dir| dir.join("cgroup.procs").exists());
+            is_visible.then_some(limit.unwrap_or(UNLIMITED))
         };
         let cpuset = |dir: &PathBuf| {
-            let v1 = || self.read(dir.join("cpuset.effective_cpus"));
-            parse_cpu_list(&self.read(dir.join("cpuset.cpus.effective")).or_else(v1)?)
+            let read = |name| fs::read_to_string(dir.join(name));
+            parse_cpu_list(&read("cpuset.cpus.effective").or_else(|_| read("cpuset.effective_cpus")).ok()?)
         };
         let mut names = groups.lines().filter_map(|line| line.rsplit('/').next());
         Cgroup {
@@ -122,27 +114,10 @@ impl System {
             is_container: ["/docker/", "/docker-", "/kubepods", "/libpod-"]
                 .iter()
                 .any(|it| groups.contains(it)),
-            cpu_millis: smallest("cpu", &cpu),
-            memory_bytes: smallest("memory", &memory),
-            cpuset: self.cgroup_dirs(groups, "cpuset").iter().find_map(cpuset),
+            cpu_millis: if_visible("cpu", cgroups.cpu_millis()),
+            memory_bytes: if_visible("memory", cgroups.memory_bytes()),
+            cpuset: cgroups.dirs("cpuset").iter().find_map(cpuset),
         }
-    }
-
-    /// Returns the visible directories of a controller's cgroup and its ancestors. In a container the path
-    /// may be the host's, and then the mount's root is the container's own cgroup.
-    fn cgroup_dirs(&self, groups: &str, controller: &str) -> Vec<PathBuf> {
-        let groups: Vec<_> =
-            groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':')).collect();
-        let v1 = groups.iter().find(|(controllers, _)| controllers.split(',').any(|it| it == controller));
-        let group = v1.or_else(|| groups.iter().find(|(controllers, _)| controllers.is_empty()));
-        // A path with `..` is outside this cgroup namespace.
-        let Some((controllers, path)) = group.filter(|(_, path)| !path.contains("/..")) else {
-            return Vec::new();
-        };
-        let mount = Path::new("/sys/fs/cgroup").join(controllers);
-        let own = mount.join(path.trim_start_matches('/'));
-        let dirs = own.ancestors().take_while(|dir| dir.starts_with(&mount));
-        dirs.filter(|dir| self.exists(dir.join("cgroup.procs"))).map(Path::to_path_buf).collect()
     }
 }
 

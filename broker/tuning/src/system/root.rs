@@ -97,13 +97,3 @@ impl System {
         Some(Path::new("/").join(resolved.strip_prefix(&self.root).ok()?))
     }
 }
-
-/// Returns the rest of the line that starts with `name`, in files such as `/proc/meminfo`.
-pub(super) fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim)
-}
-
-/// Converts a value such as `16 kB` to bytes.
-pub(super) fn kilobytes(value: &str) -> Option<u64> {
-    value.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
-}
