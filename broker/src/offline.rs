@@ -13,8 +13,6 @@ mod machine_setup;
 mod plain_disk;
 pub(crate) mod recover;
 pub(crate) mod recover_quorum;
-#[cfg(test)]
-mod scratch;
 pub(crate) mod stored_nodes;
 pub(crate) mod tier;
 pub(crate) mod tune;

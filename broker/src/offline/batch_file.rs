@@ -115,8 +115,9 @@ mod tests {
     use protocol::records::batch::BatchHeader;
     use protocol::records::builder::BatchBuilder;
 
+    use test_support::test_dir::TestDir;
+
     use super::*;
-    use crate::offline::scratch::TempDir;
 
     fn batch() -> Vec<u8> {
         let mut builder = BatchBuilder::new(BatchHeader::default());
@@ -126,7 +127,7 @@ mod tests {
 
     /// Returns the positions of the batches, and where and why reading stopped.
     fn read(bytes: &[u8]) -> (Vec<u64>, Option<Stopped>) {
-        let temp_dir = TempDir::new("batches");
+        let temp_dir = TestDir::new("batches");
         let path = temp_dir.path().join("00000000000000000000.log");
         fs::write(&path, bytes).unwrap();
         let mut file = BatchFile::open(&path).unwrap();

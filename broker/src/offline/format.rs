@@ -214,8 +214,9 @@ fn directory_id(text: &str) -> Result<Uuid, String> {
 
 #[cfg(test)]
 mod tests {
+    use test_support::test_dir::TestDir;
+
     use super::*;
-    use crate::offline::scratch::TempDir;
 
     fn arguments(dirs: &[&Path], cluster_id: Option<&str>) -> Arguments {
         let dirs = dirs.iter().map(|dir| dir.to_path_buf()).collect();
@@ -238,7 +239,7 @@ mod tests {
 
     #[test]
     fn directories_of_a_broker_share_a_cluster_and_have_their_own_ids() {
-        let temp_dir = TempDir::new("format");
+        let temp_dir = TestDir::new("format");
         let dirs = [temp_dir.path().join("a/b"), temp_dir.path().join("c")];
         let id = "MkU3OEVBNTcwNTJENDM2Qg";
         formatted(&arguments(&[&dirs[0], &dirs[1]], Some(id))).unwrap();
@@ -253,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_directory_can_take_the_place_of_a_lost_one() {
-        let temp_dir = TempDir::new("format");
+        let temp_dir = TestDir::new("format");
         let (one, other) = (temp_dir.path().join("a"), temp_dir.path().join("b"));
         let lost = Uuid::from_u64_pair(1, 2);
         let replacing = |dirs: &[&Path]| Arguments { directory_id: Some(lost), ..arguments(dirs, None) };
@@ -266,7 +267,7 @@ mod tests {
 
     #[test]
     fn formatted_directory_is_rejected_before_any_write() {
-        let temp_dir = TempDir::new("format");
+        let temp_dir = TestDir::new("format");
         let (new, old) = (temp_dir.path().join("new"), temp_dir.path().join("old"));
         formatted(&arguments(&[&old], None)).unwrap();
         let before = fs::read(old.join(META_PROPERTIES)).unwrap();
@@ -300,7 +301,7 @@ mod tests {
 
     #[test]
     fn only_the_first_format_gives_the_metadata_directory_the_identity_of_a_voter() {
-        let temp_dir = TempDir::new("format");
+        let temp_dir = TestDir::new("format");
         let (metadata, data) = (temp_dir.path().join("metadata"), temp_dir.path().join("data"));
         let arguments = Arguments {
             initial_controllers: Some(format!("2@b:2:{DIRECTORY},1@[::1]:2:{CLUSTER}")),
@@ -319,7 +320,7 @@ mod tests {
 
     #[test]
     fn flags_that_contradict_the_configuration_are_rejected() {
-        let temp_dir = TempDir::new("format");
+        let temp_dir = TestDir::new("format");
         let twice = format!("1@a:2:{CLUSTER},1@b:2:{DIRECTORY}");
         for (quorum, standalone, list, message) in [
             ("voters=1@a:2,2@b:2", true, None, "defines a static quorum"),

@@ -80,3 +80,9 @@ fn list_dir(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
 fn file_name(path: &Path) -> &str {
     path.file_name().and_then(|file_name| file_name.to_str()).unwrap_or_default()
 }
+
+/// Returns the path of the fixtures written by Apache Kafka 4.3.
+#[cfg(test)]
+fn kafka_files() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../storage/tests/fixtures/kafka-4.3")
+}

@@ -60,20 +60,20 @@ fn reserve_or_release(dir: &Path, bytes: u64, free_bytes: u64) -> io::Result<()>
 
 #[cfg(test)]
 mod tests {
+    use test_support::test_dir::TestDir;
+
     use super::*;
 
     #[test]
     fn ballast_is_kept_until_the_disk_is_full() {
-        let dir = std::env::temp_dir().join(format!("ballast-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
+        let dir = TestDir::new("ballast");
         for _ in 0..2 {
-            reserve_or_release(&dir, BYTES, 1 << 40).unwrap();
+            reserve_or_release(dir.path(), BYTES, 1 << 40).unwrap();
             assert_eq!(fs::metadata(dir.join(BALLAST)).unwrap().len(), BYTES);
         }
         for _ in 0..2 {
-            reserve_or_release(&dir, BYTES, 4096).unwrap();
-            assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
+            reserve_or_release(dir.path(), BYTES, 4096).unwrap();
+            assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
         }
-        fs::remove_dir_all(dir).unwrap();
     }
 }

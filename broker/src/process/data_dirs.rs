@@ -392,11 +392,13 @@ fn random_id() -> Result<Uuid, ServerError> {
 
 #[cfg(test)]
 mod tests {
+    use test_support::test_dir::TestDir;
+
     use super::*;
 
     #[test]
     fn a_directory_under_two_names_is_rejected() {
-        let root = std::env::temp_dir().join(format!("data-dirs-{}", std::process::id()));
+        let root = TestDir::new("data-dirs");
         let names = [root.join("a"), root.join("b"), root.join("same")];
         fs::create_dir_all(&names[0]).unwrap();
         std::os::unix::fs::symlink(&names[0], &names[2]).unwrap();
@@ -412,6 +414,5 @@ mod tests {
         opened.push(open(&names[2]));
         let message = check_distinct(&opened).unwrap_err().to_string();
         assert!(message.ends_with("same are the same") && message.contains("/a and "), "{message}");
-        fs::remove_dir_all(root).unwrap();
     }
 }

@@ -3,20 +3,19 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+
+use tempfile::TempDir;
 
 /// The root directory of a machine, deleted when dropped.
 pub struct Fixture {
     pub root: PathBuf,
+    _dir: TempDir,
 }
 
 impl Fixture {
     pub fn empty() -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("millstream-root-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let root = std::env::temp_dir().join(name);
-        fs::create_dir_all(&root).expect("the temporary directory is writable");
-        Self { root }
+        let dir = TempDir::with_prefix("millstream-root-").expect("the temporary directory is writable");
+        Self { root: dir.path().to_owned(), _dir: dir }
     }
 
     /// A server as installed, with 128 GiB. Node 0 has CPUs 0-3 and their siblings 8-11, node 1 has 4-7 and
@@ -317,12 +316,6 @@ impl Fixture {
         self.link(&format!("/sys/class/block/{name}"), dir);
         self.link(&format!("/sys/dev/block/{number}"), dir);
         name
-    }
-}
-
-impl Drop for Fixture {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.root);
     }
 }
 

@@ -2,29 +2,27 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::{env, fs, process, thread};
+use std::{env, fs, thread};
+
+use tempfile::TempDir;
 
 /// An initially empty directory. It is removed with its last clone, unless the test is failing.
 #[derive(Clone)]
-pub struct TestDir(Arc<RemoveOnDrop>);
+pub struct TestDir(Arc<KeptOnPanic>);
 
-struct RemoveOnDrop(PathBuf);
+struct KeptOnPanic(TempDir);
 
 impl TestDir {
     /// Creates a directory in `target/tmp`, because `/tmp` may be a tmpfs. `name` need not be unique.
     pub fn new(name: &str) -> Self {
-        static NEXT: AtomicUsize = AtomicUsize::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path =
-            profile_directory().with_file_name("tmp").join(format!("{name}-{}-{number}", process::id()));
-        let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).expect("target/tmp is writable");
-        Self(Arc::new(RemoveOnDrop(path)))
+        let parent = profile_directory().with_file_name("tmp");
+        let dir =
+            fs::create_dir_all(&parent).and_then(|()| TempDir::with_prefix_in(format!("{name}-"), parent));
+        Self(Arc::new(KeptOnPanic(dir.expect("target/tmp is writable"))))
     }
 
     pub fn path(&self) -> &Path {
-        &self.0.0
+        self.0.0.path()
     }
 
     pub fn join(&self, name: &str) -> PathBuf {
@@ -37,11 +35,9 @@ impl TestDir {
     }
 }
 
-impl Drop for RemoveOnDrop {
+impl Drop for KeptOnPanic {
     fn drop(&mut self) {
-        if !thread::panicking() {
-            let _ = fs::remove_dir_all(&self.0);
-        }
+        self.0.disable_cleanup(thread::panicking());
     }
 }
 

@@ -191,27 +191,24 @@ fn is_unsupported(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use test_support::machine::Fixture;
+
     use super::*;
 
     #[test]
     fn disk_partition_uses_the_parent_device_queue() {
-        let root = std::env::temp_dir().join(format!("sysfs-{}", std::process::id()));
-        let write = |path: &str, text: &str| {
-            let path = root.join(path);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, text).unwrap();
-        };
+        let sysfs = Fixture::empty();
+        let write = |path, text| sysfs.write(path, text);
         write("disk/queue/write_cache", "write back\n");
         write("disk/queue/fua", "1\n");
         write("disk/part1/size", "8\n");
         write("plain/queue/write_cache", "write back\n");
         write("plain/queue/fua", "0\n");
         write("safe/queue/write_cache", "write through\n");
-        assert_eq!(write_cache(&root.join("disk/part1")), WriteCache::Forced);
-        assert_eq!(write_cache(&root.join("plain")), WriteCache::Volatile);
-        assert_eq!(write_cache(&root.join("safe")), WriteCache::None);
-        assert_eq!(write_cache(&root.join("gone")), WriteCache::Unknown);
-        fs::remove_dir_all(root).unwrap();
+        assert_eq!(write_cache(&sysfs.path("disk/part1")), WriteCache::Forced);
+        assert_eq!(write_cache(&sysfs.path("plain")), WriteCache::Volatile);
+        assert_eq!(write_cache(&sysfs.path("safe")), WriteCache::None);
+        assert_eq!(write_cache(&sysfs.path("gone")), WriteCache::Unknown);
     }
 
     #[test]
@@ -225,11 +222,8 @@ mod tests {
 
     #[test]
     fn the_probe_leaves_nothing_behind() {
-        let dir = std::env::temp_dir().join(format!("probe-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        let metadata = inspect(&dir).unwrap();
-        assert_eq!(metadata.path, dir);
-        assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
-        fs::remove_dir_all(dir).unwrap();
+        let dir = Fixture::empty();
+        assert_eq!(inspect(&dir.root).unwrap().path, dir.root);
+        assert_eq!(fs::read_dir(&dir.root).unwrap().count(), 0);
     }
 }

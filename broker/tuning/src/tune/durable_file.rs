@@ -11,32 +11,32 @@ use rustix::io::Errno;
 /// Creates or replaces `path`. With a `model`, the file gets that file's mode, owner, group and ACL, so that
 /// the same users can read it: a configuration may hold secrets.
 pub fn write(path: &Path, bytes: &[u8], model: Option<&Path>) -> io::Result<()> {
-    let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_string_lossy();
-    let temporary = path.with_file_name(format!(".{name}.{}.tmp", std::process::id()));
     let mode = if model.is_some() { 0o600 } else { 0o644 };
-    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
-    if let Err(error) = fill(file, bytes, model).and_then(|()| fs::rename(&temporary, path)) {
-        // The first error is the one to report.
-        let _ = fs::remove_file(&temporary);
-        return Err(error);
-    }
+    // `tempfile_in` would add the temporary name to the message of an error.
+    let create = |path: &Path| OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
+    let temporary = tempfile::Builder::new().make_in(parent(path), create)?;
+    fill(temporary.as_file(), bytes, model)?;
+    temporary.persist(path)?;
     sync_parent(path)
 }
 
 /// Makes the creation or removal of `path` durable.
 pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+    File::open(parent(path))?.sync_all()
 }
 
-fn fill(mut file: File, bytes: &[u8], model: Option<&Path>) -> io::Result<()> {
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn fill(mut file: &File, bytes: &[u8], model: Option<&Path>) -> io::Result<()> {
     if let Some(model) = model {
         let metadata = fs::metadata(model)?;
         // Only root can give a file away. The group's permissions must not pass to another group.
         let owners = [Some(metadata.uid()), None];
-        let has_group = owners.into_iter().any(|owner| fchown(&file, owner, Some(metadata.gid())).is_ok());
-        let mode = metadata.mode() & if has_group && copy_acl(model, &file).is_ok() { 0o666 } else { 0o606 };
-        rustix::fs::fchmod(&file, rustix::fs::Mode::from_raw_mode(mode))?;
+        let has_group = owners.into_iter().any(|owner| fchown(file, owner, Some(metadata.gid())).is_ok());
+        let mode = metadata.mode() & if has_group && copy_acl(model, file).is_ok() { 0o666 } else { 0o606 };
+        rustix::fs::fchmod(file, rustix::fs::Mode::from_raw_mode(mode))?;
     }
     file.write_all(bytes)?;
     file.sync_all()

@@ -2,8 +2,10 @@
 
 use std::fs;
 
+use test_support::test_dir::TestDir;
+
 use super::*;
-use crate::offline::scratch::{TempDir, kafka_files};
+use crate::offline::log::kafka_files;
 
 fn of(path: &Path) -> Arguments {
     let paths = vec![path.to_owned()];
@@ -112,7 +114,7 @@ fn directories_are_searched_and_kafkas_files_are_valid() {
 
 #[test]
 fn corruption_is_reported_with_its_position_and_the_dump_continues() {
-    let temp_dir = TempDir::new("dump");
+    let temp_dir = TestDir::new("dump");
     let path = temp_dir.path().join("00000000000000000000.log");
     let mut bytes = fs::read(kafka_files().join("clean/trimmed-0/00000000000000000000.log")).unwrap();
     bytes[72 + 65] ^= 1;

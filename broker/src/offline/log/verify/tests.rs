@@ -7,8 +7,10 @@ use protocol::records::builder::BatchBuilder;
 use storage::catalogue::{self, Entry, Frame, Header, RecoveryPoint};
 use storage::checkpoint;
 
+use test_support::test_dir::{TestDir, copy_dir};
+
 use super::*;
-use crate::offline::scratch::TempDir;
+use crate::offline::log::kafka_files;
 
 /// Returns the printed findings and the number of corruptions.
 fn verified(dir: &Path) -> (Vec<String>, u64) {
@@ -29,10 +31,16 @@ fn single_corruption(dir: &Path) -> String {
 
 /// Returns a copy of Kafka's data directory, without the partition whose segments were too large for the
 /// fixture.
-fn kafka_data_dir(state: &str) -> TempDir {
-    let temp_dir = TempDir::of_kafka(state);
+fn kafka_data_dir(state: &str) -> TestDir {
+    let temp_dir = copy_of(&kafka_files().join(state));
     fs::remove_dir_all(temp_dir.path().join("plain-0")).unwrap();
     temp_dir
+}
+
+fn copy_of(original: &Path) -> TestDir {
+    let copy = TestDir::new("verify");
+    copy_dir(original, copy.path());
+    copy
 }
 
 fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
@@ -233,7 +241,7 @@ fn single_partition_is_verified_and_empty_directory_rejected() {
     assert!(!is_rejected(temp_dir.path()));
     assert!(!is_rejected(&temp_dir.path().join("txn-0")));
     assert!(is_rejected(&temp_dir.path().join("nothing")));
-    assert!(is_rejected(TempDir::new("empty").path()));
+    assert!(is_rejected(TestDir::new("empty").path()));
 }
 
 /// Uses a Kafka data directory with its metadata log, plus a stale Millstream catalogue in which one log is
@@ -241,7 +249,7 @@ fn single_partition_is_verified_and_empty_directory_rejected() {
 #[test]
 fn catalogue_from_before_apache_kafka_ran_is_ignored() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/metadata/snapshots");
-    let temp_dir = TempDir::copy_of(&fixtures);
+    let temp_dir = copy_of(&fixtures);
     let owner =
         checkpoint::parse_meta_properties(&fs::read(temp_dir.path().join("meta.properties")).unwrap());
     let partition = temp_dir.path().join("codecs-0");

@@ -1,6 +1,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::symlink;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -190,8 +191,15 @@ fn nothing_changes_unless_the_previous_values_can_be_recorded() {
     check(&|it| with_file(it, "/var/lib"), "cannot create the directory");
     check(&|it| with_file(it, BOOT_ID), "boot_id");
     check(&|it| with_file(it, UNDO_FILE), "is corrupt");
-    let temporary = format!("/var/lib/millstream-tune/.undo.json.{}.tmp", std::process::id());
-    check(&|it| with_file(it, &temporary), "cannot write");
+    // A deleted directory can be locked and searched, but not even root can create a file in it.
+    let with_deleted_dir = |fixture: &Fixture| {
+        let path = fixture.path("/var/lib/millstream-tune");
+        let dir = fs::create_dir_all(&path).and_then(|()| File::open(&path)).unwrap();
+        fs::remove_dir(&path).unwrap();
+        symlink(format!("/proc/self/fd/{}", dir.as_raw_fd()), path).unwrap();
+        Some(dir)
+    };
+    check(&with_deleted_dir, "cannot write");
     check(
         &|it| tuner(it).create_dir().ok().and_then(|()| tuner(it).lock().ok()),
         "another `millstream tune`",

@@ -36,15 +36,13 @@ fn queued_jobs_and_transfers_are_counted() {
             join_all(reads).await;
         })
     };
-    let directory = std::env::temp_dir().join(format!("millstream-load-{}", std::process::id()));
-    std::fs::create_dir_all(&directory).unwrap();
-    let plan = Plan { pin: Pin::Off, ..Plan::new(1, vec![directory.clone()]) };
+    let directory = test_support::test_dir::TestDir::new("load");
+    let plan = Plan { pin: Pin::Off, ..Plan::new(1, vec![directory.path().to_owned()]) };
     let runtime = reactor::start(plan, Arc::new(main)).unwrap();
     let environment = runtime.environment();
     let uses_ring = environment.kind == reactor::Kind::Ring
         && environment.dirs[0].direct == reactor::runtime::DirectIo::Yes;
     runtime.join().unwrap();
-    std::fs::remove_dir_all(directory).unwrap();
     let page = MetricsPage::parse(&receiver.recv().unwrap());
     let (started, waiting) = (page.get("disk_transfers"), page.get("disk_transfers_waiting"));
     if uses_ring {
