@@ -2,7 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and write plain files")]
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read, Write};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -14,9 +14,9 @@ use protocol::ids::Uuid;
 use server::startup::data_dirs::NEW_DISK_MARKER;
 use server::startup::initial_quorum::InitialQuorum;
 use storage::checkpoint::{MetaProperties, parse_meta_properties, print_meta_properties};
-use storage::format::{META_PROPERTIES, METADATA_LOG, TEMP_SUFFIX};
+use storage::format::{META_PROPERTIES, METADATA_LOG};
 
-use crate::process::data_dirs::OWNER_ONLY;
+use crate::process::data_dirs::{OWNER_ONLY, random_id, replace_file};
 use crate::process::founding;
 
 pub(crate) mod bootstrap_snapshot;
@@ -76,14 +76,14 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut output = Output::report();
     match arguments.random_id {
-        true => output.line(&random_id()?.to_string())?,
+        true => output.line(&random_id().to_string())?,
         false => format(arguments, &mut output)?,
     }
     output.flush()
 }
 
 fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure> {
-    let plan = Plan::of(arguments, random_id()?)?;
+    let plan = Plan::of(arguments, random_id())?;
     if arguments.directory_id.is_some() && plan.dirs.len() > 1 {
         let text = "--directory-id cannot be used with more than one directory".to_owned();
         return Err(Failure::failed(text).hint("format the directories one at a time"));
@@ -95,8 +95,7 @@ fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure>
         let checked = if joins { dir.join(METADATA_LOG) } else { (*dir).clone() };
         founding::check_no_data(dir, &checked).map_err(Failure::failed)?;
     }
-    let (cluster_id, node_id) =
-        (cluster_id.map_or_else(|| random_id().map(|it| it.to_string()), Ok)?, plan.node_id);
+    let (cluster_id, node_id) = (cluster_id.unwrap_or_else(|| random_id().to_string()), plan.node_id);
     let users = bootstrap_snapshot::users(&arguments.add_scram)?;
     let quorum = plan.quorum.clone().or_else(|| (!users.is_empty()).then_some(InitialQuorum::Static));
     // A node with a formatted directory may have run, so a new disk must not get the identity of a first
@@ -114,7 +113,7 @@ fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure>
         }
         let of_voter =
             quorum.as_ref().filter(|_| *dir == plan.dirs[0]).and_then(|it| it.directory_of(node_id));
-        let directory_id = of_voter.or(arguments.directory_id).map_or_else(random_id, Ok)?;
+        let directory_id = of_voter.or(arguments.directory_id).unwrap_or_else(random_id);
         let properties =
             MetaProperties { cluster_id: cluster_id.clone(), node_id, directory_id: Some(directory_id) };
         // A script that formats before every start does so on an empty mount point too.
@@ -172,25 +171,12 @@ fn survey(plan: &Plan, ignores_formatted: bool) -> Result<(Vec<&PathBuf>, Option
 /// Writes `meta.properties` atomically and durably.
 pub(crate) fn write(dir: &Path, content: &[u8]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(dir)?;
-    let path = dir.join(META_PROPERTIES);
-    let temp_path = dir.join(format!("{META_PROPERTIES}{TEMP_SUFFIX}"));
-    let mut file = File::create(&temp_path)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&temp_path, &path)?;
-    File::open(dir)?.sync_all()
+    replace_file(&dir.join(META_PROPERTIES), content, None)
 }
 
 fn mark_as_new_disk(dir: &Path) -> io::Result<()> {
     File::create(dir.join(NEW_DISK_MARKER))?.sync_all()?;
     File::open(dir)?.sync_all()
-}
-
-pub(crate) fn random_id() -> Result<Uuid, Failure> {
-    let mut bytes = [0; 16];
-    let result = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
-    result.map_err(|error| Failure::failed(format!("cannot generate a random ID: {error}")))?;
-    Ok(Uuid::from_random(bytes))
 }
 
 /// Kafka: an ID is stored as it was typed. One that is no UUID is more likely mistyped than intended.

@@ -3,11 +3,9 @@
 //! It only rewrites `quorum-state`. The next start leads a new epoch, whose first batch replaces the voters.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and write plain files")]
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+use std::{fs, io};
 
 use cli::consent::Consent;
 use cli::failure::Failure;
@@ -15,10 +13,11 @@ use cli::output::Output;
 use config::Config;
 use server::metadata::{RECOVERY_EPOCH_GAP_MIN, recovered_quorum_state};
 use storage::checkpoint::parse_meta_properties;
-use storage::format::{META_PROPERTIES, METADATA_LOG, QUORUM_STATE, TEMP_SUFFIX};
+use storage::format::{META_PROPERTIES, METADATA_LOG, QUORUM_STATE};
 
 use super::check_data_dir::metadata::Metadata;
 use crate::process::command::{SettingFlags, load_config};
+use crate::process::data_dirs::replace_file;
 use crate::process::dir_lock::DirLock;
 
 #[derive(clap::Args)]
@@ -148,20 +147,8 @@ pub(crate) fn recovery_epoch(known: i32, now_s: u64) -> i32 {
 
 /// Replaces `quorum-state` atomically and durably. The file gets the directory's owner, also under root.
 fn write(dir: &Path, content: &[u8]) -> io::Result<()> {
-    let temp_path = dir.join(format!("{QUORUM_STATE}{TEMP_SUFFIX}"));
-    match fs::remove_file(&temp_path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = File::create_new(&temp_path)?;
-    if rustix::process::geteuid().is_root() {
-        let owner = fs::metadata(dir)?;
-        fchown(&file, Some(owner.uid()), Some(owner.gid()))?;
-    }
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&temp_path, dir.join(QUORUM_STATE))?;
-    File::open(dir)?.sync_all()
+    let owner = rustix::process::geteuid().is_root().then(|| fs::metadata(dir)).transpose()?;
+    replace_file(&dir.join(QUORUM_STATE), content, owner.as_ref())
 }
 
 const YEAR_2025_S: u64 = 1_735_689_600;

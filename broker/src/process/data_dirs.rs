@@ -4,15 +4,16 @@
 #![allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::fs::{self, DirBuilder, File, Metadata};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use cluster::cluster_id;
 use cluster::data_dirs::{DataDir, MetadataLog, Owner};
 use config::Config;
 use protocol::ids::Uuid;
+use rustix::rand::{GetRandomFlags, getrandom};
 use server::ServerError;
 use server::metadata::METADATA_NAME;
 use server::startup::data_dirs::{DataDirs, add_entry, find_metadata_log};
@@ -88,7 +89,7 @@ impl Survey {
         let known_id = cluster_id(config, &opened)?;
         let cluster_id = match &known_id {
             Some(id) => id.clone(),
-            None if is_founder => random_id()?.to_string(),
+            None if is_founder => random_id().to_string(),
             None => return Err(unknown_cluster(config, &opened)),
         };
         for dir in &opened {
@@ -172,7 +173,7 @@ fn take_duplicate_logs(dirs: &mut [DataDir]) -> Vec<PathBuf> {
 }
 
 fn set_metadata_log_aside(path: &Path) -> Result<(), ServerError> {
-    let kept_as = path.join(suffixed_dir_name(METADATA_NAME, 0, PartitionDirState::Stray, random_id()?));
+    let kept_as = path.join(suffixed_dir_name(METADATA_NAME, 0, PartitionDirState::Stray, random_id()));
     let renamed = fs::rename(path.join(METADATA_LOG), &kept_as).and_then(|()| File::open(path)?.sync_all());
     renamed.map_err(|error| dir_error(path, "cannot rename the metadata log in", &error))?;
     tracing::warn!(kept_as = %kept_as.display(), "found more than one metadata log; fetching it again");
@@ -251,12 +252,10 @@ fn list(path: &Path) -> Result<OpenedDir, DirError> {
     let (existing, rest) = split_existing(path);
     let facts = fs::metadata(existing).map_err(failed)?;
     let properties = read(path)?;
-    let fresh_id =
-        random_id().map_err(|error| dir_error(path, "cannot generate a directory id for", &error))?;
     let mut found = DataDir {
         path: path.display().to_string(),
         id: properties.as_ref().and_then(|properties| properties.directory_id),
-        fresh_id,
+        fresh_id: random_id(),
         ..DataDir::default()
     };
     let entries = rest.as_os_str().is_empty().then(|| fs::read_dir(path)).transpose().map_err(failed)?;
@@ -371,23 +370,34 @@ fn check(dir: &OpenedDir, cluster_id: &str, node_id: i32) -> Result<(), ServerEr
 fn write(dir: &DataDir, cluster_id: &str, node_id: i32) -> Result<(), ServerError> {
     let properties =
         MetaProperties { cluster_id: cluster_id.to_owned(), node_id, directory_id: Some(dir.fresh_id) };
-    let dir = Path::new(&dir.path);
-    let path = dir.join(META_PROPERTIES);
-    let aside = dir.join(format!("{META_PROPERTIES}{TEMP_SUFFIX}"));
-    let written = File::create(&aside)
-        .and_then(|mut file| {
-            file.write_all(&print_meta_properties(&properties)).and_then(|()| file.sync_all())
-        })
-        .and_then(|()| fs::rename(&aside, &path))
-        .and_then(|()| File::open(dir)?.sync_all());
+    let path = Path::new(&dir.path).join(META_PROPERTIES);
+    let written = replace_file(&path, &print_meta_properties(&properties), None);
     written.map_err(|error| dir_error(&path, "cannot write", &error).into())
 }
 
-fn random_id() -> Result<Uuid, ServerError> {
+/// Creates or replaces a file atomically and durably, and gives it the user and group of `owner`. The temporary
+/// name is fixed, so that crashes leave at most one such file.
+pub(crate) fn replace_file(path: &Path, content: &[u8], owner: Option<&Metadata>) -> io::Result<()> {
+    let mut temp_path = path.as_os_str().to_owned();
+    temp_path.push(TEMP_SUFFIX);
+    match fs::remove_file(&temp_path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let mut file = File::create_new(&temp_path)?;
+    if let Some(owner) = owner {
+        fchown(&file, Some(owner.uid()), Some(owner.gid()))?;
+    }
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(&temp_path, path)?;
+    File::open(path.with_file_name("."))?.sync_all()
+}
+
+pub(crate) fn random_id() -> Uuid {
     let mut bytes = [0; 16];
-    let read = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
-    read.map_err(|error| ServerError::DataDir(format!("cannot generate a random id: {error}")))?;
-    Ok(Uuid::from_random(bytes))
+    getrandom(&mut bytes, GetRandomFlags::empty()).expect("getrandom does not fail once Linux has booted");
+    Uuid::from_random(bytes)
 }
 
 #[cfg(test)]

@@ -15,7 +15,8 @@ use tiering::restore::Branch;
 use tiering::store::service::block_on;
 
 use super::{NodeFlags, name_of, store_failure};
-use crate::offline::format::{bootstrap_snapshot, random_id};
+use crate::offline::format::bootstrap_snapshot;
+use crate::process::data_dirs::random_id;
 
 mod branches;
 mod bucket;
@@ -91,7 +92,7 @@ enum BranchFlag {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let new_users = bootstrap_snapshot::users(&arguments.add_scram)?;
     let (config, service) = arguments.node.open_store()?;
-    let (store, directories) = (service.store(), Directories::of(&config)?);
+    let (store, directories) = (service.store(), Directories::of(&config));
     if !arguments.consent.dry_run {
         check_can_lead(&config)?;
         directories.check_unused()?;
@@ -107,8 +108,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let last_write_ms = bucket.inventory.last_write_ms;
     let target = Target {
         config: &config,
-        cluster_id: config.cluster_id.clone().unwrap_or(random_id()?.to_string()),
-        metadata_topic_id: random_id()?,
+        cluster_id: config.cluster_id.clone().unwrap_or(random_id().to_string()),
+        metadata_topic_id: random_id(),
         log_dirs: directories.log_dir_ids(),
         has_unlimited_retention: arguments.unlimited_retention,
         new_users,

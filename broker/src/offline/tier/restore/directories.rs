@@ -23,9 +23,8 @@ use storage::format::{META_PROPERTIES, METADATA_LOG};
 use super::logs;
 use super::plan::{Plan, Target};
 use crate::offline::core::run_on_core;
-use crate::offline::format::{self, random_id};
-use crate::process::data_dirs::all_dirs;
-use crate::process::data_dirs::{OWNER_ONLY, RESTORE_MARKER};
+use crate::offline::format;
+use crate::process::data_dirs::{OWNER_ONLY, RESTORE_MARKER, all_dirs, random_id};
 use crate::process::dir_lock::DirLock;
 
 const ASSIGNMENT_FILE: &str = "restored-assignment.json";
@@ -40,10 +39,10 @@ struct Directory {
 }
 
 impl Directories {
-    pub(super) fn of(config: &Config) -> Result<Self, Failure> {
+    pub(super) fn of(config: &Config) -> Self {
         let directory =
-            |path| Ok(Directory { id: random_id()?, is_log_dir: config.log_dirs.contains(&path), path });
-        all_dirs(&config.log_dirs, config).into_iter().map(directory).collect::<Result<_, _>>().map(Self)
+            |path| Directory { id: random_id(), is_log_dir: config.log_dirs.contains(&path), path };
+        Self(all_dirs(&config.log_dirs, config).into_iter().map(directory).collect())
     }
 
     pub(super) fn log_dir_ids(&self) -> Vec<Uuid> {
