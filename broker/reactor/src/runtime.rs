@@ -340,15 +340,14 @@ mod tests {
     /// Without `O_DIRECT`, writes of any position and length succeed and read back unchanged.
     #[test]
     fn filesystem_without_direct_io_uses_the_page_cache() {
-        let dir = std::env::temp_dir().join(format!("not-direct-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
+        let dir = test_support::test_dir::TestDir::new("not-direct");
         let mut kinds = vec![Kind::Portable];
         match probe::io_uring(1) {
             Ok(_) => kinds.push(Kind::Ring),
             Err(_) => test_support::prerequisites::skip("io_uring is not available"),
         }
         for kind in kinds {
-            let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.clone()]) };
+            let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.path().to_owned()]) };
             let mut environment = inspect_dirs(&plan, inspect_host(&plan).unwrap()).unwrap();
             environment.dirs[0].direct = DirectIo::No("for this test".into());
             let main: Main = Arc::new(|| {
@@ -364,7 +363,6 @@ mod tests {
             start_on(&plan, environment, Options::default(), main).unwrap().join().unwrap();
             fs::remove_file(dir.join("log")).unwrap();
         }
-        fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]

@@ -1,9 +1,7 @@
 //! Mounts, and the disks below them.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use procfs_core::process::MountInfo;
 use serde::Serialize;
 
 use super::root::{Choice, System};
@@ -19,7 +17,7 @@ pub struct Mount {
     pub device_number: String,
     /// Those options of the mount and of its file system that affect durability or speed.
     pub options: Vec<String>,
-    /// Every option, once and sorted. They may name users and servers, so the support bundle omits them.
+    /// Every option, once. They may name users and servers, so the support bundle omits them.
     #[serde(skip)]
     pub all_options: Vec<String>,
     /// Known only for ext4.
@@ -143,19 +141,25 @@ impl System {
 
 /// Parses a line of `mountinfo`; see proc_pid_mountinfo(5).
 fn parse_mount(line: &str) -> Option<Mount> {
-    let mount = MountInfo::from_line(line).ok()?;
-    let options = mount.mount_options.into_iter().chain(mount.super_options).filter(|it| !it.0.is_empty());
-    let all_options: BTreeSet<String> =
-        options.map(|(name, value)| value.map(|value| format!("{name}={value}")).unwrap_or(name)).collect();
-    let point =
-        mount.mount_point.to_str()?.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n");
+    let (mount, file_system) = line.split_once(" - ")?;
+    let (mount, file_system): (Vec<_>, Vec<_>) =
+        (mount.split(' ').collect(), file_system.split(' ').collect());
+    let ([_, _, number, _, point, options, ..], [kind, source, more, ..]) = (&mount[..], &file_system[..])
+    else {
+        return None;
+    };
+    let own: Vec<&str> = options.split(',').collect();
+    let more = more.split_terminator(',').filter(|it| !own.contains(it));
+    let all_options: Vec<String> = own.iter().copied().chain(more).map(str::to_owned).collect();
+    let has = |option: &&str| all_options.iter().any(|it| it == option);
+    let point = point.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n");
     Some(Mount {
         point: point.replace("\\134", "\\"),
-        file_system: mount.fs_type,
-        device: mount.mount_source.filter(|it| it.starts_with("/dev/")),
-        device_number: mount.majmin,
-        options: OPTIONS.split(' ').filter(|it| all_options.contains(*it)).map(str::to_owned).collect(),
-        all_options: Vec::from_iter(all_options),
+        file_system: (*kind).to_owned(),
+        device: source.starts_with("/dev/").then(|| (*source).to_owned()),
+        device_number: (*number).to_owned(),
+        options: OPTIONS.split(' ').filter(has).map(str::to_owned).collect(),
+        all_options,
         has_journal: None,
     })
 }
