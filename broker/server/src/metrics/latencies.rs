@@ -1,51 +1,35 @@
 //! A latency histogram that is fine enough for percentiles. The exported histograms have too few buckets.
 
-/// Each power of two is divided into this many buckets, so a bucket's midpoint is within 1/32 of its values.
-const STEPS: u64 = 16;
+use hdrhistogram::Histogram;
+
+/// One digit divides each power of two into 16 buckets, so a bucket's midpoint is within 1/32 of its values.
+const SIGNIFICANT_DIGITS: u8 = 1;
 /// Longer latencies, from about two minutes, count as this one.
 const LATENCY_US_MAX: u64 = (1 << 27) - 1;
-const BUCKETS: usize = bucket_of(LATENCY_US_MAX) + 1;
 
-/// Counts latencies in microseconds.
+/// Counts latencies in microseconds. It allocates 1.5 KiB when it is created, and nothing later.
 #[derive(Clone, Debug)]
-pub(crate) struct Latencies([u32; BUCKETS]);
+pub(crate) struct Latencies(Histogram<u32>);
 
 impl Default for Latencies {
     fn default() -> Self {
-        Self([0; BUCKETS])
+        Self(Histogram::new_with_max(LATENCY_US_MAX, SIGNIFICANT_DIGITS).expect("the bounds are valid"))
     }
 }
 
 impl Latencies {
     pub(crate) fn record(&mut self, latency_us: u64) {
-        let count = &mut self.0[bucket_of(latency_us.min(LATENCY_US_MAX))];
-        *count = count.saturating_add(1);
+        self.0.saturating_record(latency_us);
     }
 
     pub(crate) fn add(&mut self, other: &Self) {
-        self.0.iter_mut().zip(&other.0).for_each(|(own, other)| *own = own.saturating_add(*other));
+        self.0.add(&other.0).expect("both have the same bounds");
     }
 
     /// The latency that `percent` of the values do not exceed. `None` without values.
     pub(crate) fn percentile_us(&self, percent: u64) -> Option<u64> {
-        let total: u64 = self.0.iter().copied().map(u64::from).sum();
-        let (rank, mut seen) = ((total * percent).div_ceil(100).max(1), 0);
-        let bucket = self.0.iter().position(|count| {
-            seen += u64::from(*count);
-            seen >= rank
-        });
-        bucket.map(midpoint_of)
+        (!self.0.is_empty()).then(|| self.0.median_equivalent(self.0.value_at_percentile(percent as f64)))
     }
-}
-
-const fn bucket_of(value: u64) -> usize {
-    let shift = (value | STEPS).ilog2() - STEPS.ilog2();
-    (shift as u64 * STEPS + (value >> shift)) as usize
-}
-
-fn midpoint_of(bucket: usize) -> u64 {
-    let shift = (bucket as u64 / STEPS).saturating_sub(1);
-    ((bucket as u64 - shift * STEPS) << shift) + (1 << shift) / 2
 }
 
 #[cfg(test)]
