@@ -5,6 +5,8 @@ use std::fs;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -81,10 +83,10 @@ fn suspended_between_samples(pid: u32) -> Child {
         let (started, duration) = (Instant::now(), format!("{}ms", interval.as_millis()));
         let mut command =
             spawn_command(&["cores", "--json", "--pid", &pid.to_string(), "--seconds", &duration]);
-        let is_in = |states: [&str; 2]| states.contains(&stat(command.id())[0].as_str());
-        wait_until(TIMEOUT, "the command sleeps", || is_in(["S", "Z"]));
+        let is_in = |states: [char; 2]| states.contains(&stat(command.id()).state);
+        wait_until(TIMEOUT, "the command sleeps", || is_in(['S', 'Z']));
         kill_process(Pid::from_child(&command), Signal::STOP).unwrap();
-        wait_until(TIMEOUT, "the command is suspended", || is_in(["T", "Z"]));
+        wait_until(TIMEOUT, "the command is suspended", || is_in(['T', 'Z']));
         if started.elapsed() < interval {
             return command;
         }
@@ -97,13 +99,12 @@ fn suspended_between_samples(pid: u32) -> Child {
 
 /// The user and system time of all threads of a process.
 pub(crate) fn cpu_seconds(pid: u32) -> f64 {
-    stat(pid)[11..=12].iter().map(|ticks| ticks.parse::<f64>().unwrap() * TICK_SECONDS).sum()
+    let stat = stat(pid);
+    (stat.utime + stat.stime) as f64 * TICK_SECONDS
 }
 
-/// The fields of `/proc/PID/stat` that follow the name.
-fn stat(pid: u32) -> Vec<String> {
-    let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-    text.rsplit_once(')').unwrap().1.split_whitespace().map(str::to_owned).collect()
+fn stat(pid: u32) -> Stat {
+    Stat::from_file(format!("/proc/{pid}/stat")).unwrap()
 }
 
 /// The IDs of the threads with this name.

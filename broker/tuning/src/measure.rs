@@ -245,14 +245,8 @@ struct Buffer(Vec<u8>);
 
 impl Buffer {
     fn new(bytes: u64) -> Self {
-        let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-        let mut content = Vec::with_capacity((bytes + BLOCK_BYTES) as usize);
-        for _ in 0..(bytes + BLOCK_BYTES) / 8 {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            content.extend_from_slice(&state.to_ne_bytes());
-        }
+        let mut content = vec![0; (bytes + BLOCK_BYTES) as usize];
+        fastrand::Rng::with_seed(0).fill(&mut content);
         Self(content)
     }
 

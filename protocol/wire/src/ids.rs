@@ -3,6 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::{Engine, alphabet};
+
 /// The 16-byte id of a topic, directory, cluster or member. Formatted as in Kafka: URL-safe base64 without
 /// padding.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,18 +37,14 @@ impl Uuid {
     }
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 const TEXT_CHARS: usize = 22;
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bits = u128::from_be_bytes(self.0);
-        let mut text = [0u8; TEXT_CHARS];
-        for (i, char) in text.iter_mut().enumerate() {
-            // 21 groups of six bits from the top; the last two bits are padded with zeros on the right.
-            let group = if i < 21 { bits >> (122 - 6 * i) } else { bits << 4 };
-            *char = ALPHABET[(group & 63) as usize];
-        }
+        let mut text = [0; TEXT_CHARS];
+        BASE64.encode_slice(self.0, &mut text).expect("the text has room");
         f.pad(std::str::from_utf8(&text).expect("the alphabet is ASCII"))
     }
 }
@@ -72,16 +71,9 @@ impl FromStr for Uuid {
 
     // Kafka: padding is accepted, and so are any bits in the unused end of the last character.
     fn from_str(text: &str) -> Result<Self, NotAUuid> {
-        let text = text.strip_suffix("==").unwrap_or(text).as_bytes();
-        if text.len() != TEXT_CHARS {
-            return Err(NotAUuid);
-        }
-        let mut bits: u128 = 0;
-        for (i, char) in text.iter().enumerate() {
-            let value = ALPHABET.iter().position(|c| c == char).ok_or(NotAUuid)? as u128;
-            bits = if i < 21 { bits << 6 | value } else { bits << 2 | value >> 4 };
-        }
-        Ok(Self(bits.to_be_bytes()))
+        let mut bytes = [0; 16];
+        let length = BASE64.decode_slice(text.strip_suffix("==").unwrap_or(text), &mut bytes);
+        (length == Ok(bytes.len())).ok_or(NotAUuid).map(|()| Self(bytes))
     }
 }
 
@@ -100,6 +92,8 @@ mod tests {
         check(Uuid([0xff; 16]), "_____________________w");
         check(Uuid(*b"0123456789abcdef"), "MDEyMzQ1Njc4OWFiY2RlZg");
         assert_eq!("AAAAAAAAAAAAAAAAAAAAAQ==".parse(), Ok(Uuid::ONE));
+        assert_eq!("AAAAAAAAAAAAAAAAAAAAAf".parse(), Ok(Uuid::ONE));
+        assert_eq!("AAAAAAAAAAAAAAAAAAAAAQ=".parse::<Uuid>(), Err(NotAUuid));
         for bad in ["", "AAAA", "AAAAAAAAAAAAAAAAAAAAA+", "AAAAAAAAAAAAAAAAAAAAAAA", "äAAAAAAAAAAAAAAAAAAAA"]
         {
             assert_eq!(bad.parse::<Uuid>(), Err(NotAUuid), "{bad}");

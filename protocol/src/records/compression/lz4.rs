@@ -4,6 +4,7 @@ mod block;
 
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 use lz4_flex::frame::FrameDecoder;
+use twox_hash::XxHash32;
 
 use super::{Codec, DecompressError, Output};
 use block::BlockError;
@@ -148,34 +149,7 @@ fn header_checksum(descriptor: &[u8]) -> u8 {
 
 /// xxHash, 32 bits, seed 0: the checksum of LZ4 frames.
 fn xxh32(bytes: &[u8]) -> u32 {
-    const P: [u32; 5] = [0x9e37_79b1, 0x85eb_ca77, 0xc2b2_ae3d, 0x27d4_eb2f, 0x1656_67b1];
-    let word = |bytes: &[u8; 4]| u32::from_le_bytes(*bytes);
-    let (stripes, tail) = bytes.as_chunks::<16>();
-    let mut hash = P[4];
-    if bytes.len() >= 16 {
-        let mut lanes = [P[0].wrapping_add(P[1]), P[1], 0, 0u32.wrapping_sub(P[0])];
-        for stripe in stripes {
-            for (lane, bytes) in lanes.iter_mut().zip(stripe.as_chunks().0) {
-                *lane = lane.wrapping_add(word(bytes).wrapping_mul(P[1])).rotate_left(13).wrapping_mul(P[0]);
-            }
-        }
-        let rotations = [1, 7, 12, 18];
-        hash = lanes
-            .iter()
-            .zip(rotations)
-            .fold(0, |sum, (lane, rotation)| sum.wrapping_add(lane.rotate_left(rotation)));
-    }
-    hash = hash.wrapping_add(bytes.len() as u32);
-    let (words, rest) = tail.as_chunks();
-    for bytes in words {
-        hash = hash.wrapping_add(word(bytes).wrapping_mul(P[2])).rotate_left(17).wrapping_mul(P[3]);
-    }
-    for byte in rest {
-        hash = hash.wrapping_add(u32::from(*byte).wrapping_mul(P[4])).rotate_left(11).wrapping_mul(P[0]);
-    }
-    hash = (hash ^ hash >> 15).wrapping_mul(P[1]);
-    hash = (hash ^ hash >> 13).wrapping_mul(P[2]);
-    hash ^ hash >> 16
+    XxHash32::oneshot(0, bytes)
 }
 
 #[cfg(test)]

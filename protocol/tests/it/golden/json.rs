@@ -1,6 +1,7 @@
 //! Compares a decoded message with Kafka's JSON form of it, by parsing its `Debug` output, which names every
 //! field.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::Value as Json;
 
 /// A value parsed from `{:?}` output.
@@ -31,7 +32,9 @@ impl DebugValue {
             (Self::Word(word), Json::Bool(expected)) if *word == expected.to_string() => Ok(()),
             (Self::Word(word), Json::Number(expected)) if same_number(word, expected) => Ok(()),
             (Self::Word(word) | Self::Text(word), Json::String(expected)) if word == expected => Ok(()),
-            (Self::Bytes(bytes), Json::String(expected)) if base64(bytes) == *expected => Ok(()),
+            (Self::Bytes(bytes), Json::String(expected)) if BASE64_STANDARD.encode(bytes) == *expected => {
+                Ok(())
+            }
             (Self::List(list), Json::Array(expected)) if list.len() == expected.len() => {
                 let mut pairs = list.iter().zip(expected).enumerate();
                 pairs.try_for_each(|(at, (value, expected))| {
@@ -63,19 +66,6 @@ fn compare_field(fields: &[(String, DebugValue)], key: &str, json: &Json, place:
 
 fn same_number(word: &str, expected: &serde_json::Number) -> bool {
     if expected.is_f64() { word.parse().ok() == expected.as_f64() } else { word == expected.to_string() }
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::new();
-    for chunk in bytes.chunks(3) {
-        let bits = chunk.iter().fold(0, |bits, byte| bits << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
-        for at in 0..4 {
-            let char = ALPHABET[(bits >> (18 - 6 * at) & 63) as usize];
-            out.push(if at <= chunk.len() { char.into() } else { '=' });
-        }
-    }
-    out
 }
 
 struct Parser<'a> {
