@@ -11,7 +11,7 @@ use rustix::io::{ReadWriteFlags, pwritev2};
 use storage::buffer::Buffer;
 use storage::disk::BLOCK_BYTES;
 
-use crate::file_system::Mount;
+use crate::file_system::mount_of;
 
 /// The result of probing one data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +79,8 @@ pub(super) fn inspect(path: &Path) -> io::Result<DirInfo> {
     if !metadata.is_dir() {
         return Err(with_path(io::ErrorKind::NotADirectory.into()));
     }
-    let (filesystem, device) = Mount::of(path).map(|it| (it.kind, it.source)).unzip();
+    let (filesystem, device) =
+        mount_of(path).map(|it| (it.fs_type, it.mount_source.unwrap_or_else(|| "none".into()))).unzip();
     // On a filesystem with several devices or with subvolumes, `st_dev` identifies no real device, so prefer
     // the mount source.
     let source = device.as_ref().and_then(|device| fs::metadata(device).ok()).filter(is_device);
@@ -190,27 +191,24 @@ fn is_unsupported(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use test_support::machine::Fixture;
+
     use super::*;
 
     #[test]
     fn disk_partition_uses_the_parent_device_queue() {
-        let root = std::env::temp_dir().join(format!("sysfs-{}", std::process::id()));
-        let write = |path: &str, text: &str| {
-            let path = root.join(path);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, text).unwrap();
-        };
+        let sysfs = Fixture::empty();
+        let write = |path, text| sysfs.write(path, text);
         write("disk/queue/write_cache", "write back\n");
         write("disk/queue/fua", "1\n");
         write("disk/part1/size", "8\n");
         write("plain/queue/write_cache", "write back\n");
         write("plain/queue/fua", "0\n");
         write("safe/queue/write_cache", "write through\n");
-        assert_eq!(write_cache(&root.join("disk/part1")), WriteCache::Forced);
-        assert_eq!(write_cache(&root.join("plain")), WriteCache::Volatile);
-        assert_eq!(write_cache(&root.join("safe")), WriteCache::None);
-        assert_eq!(write_cache(&root.join("gone")), WriteCache::Unknown);
-        fs::remove_dir_all(root).unwrap();
+        assert_eq!(write_cache(&sysfs.path("disk/part1")), WriteCache::Forced);
+        assert_eq!(write_cache(&sysfs.path("plain")), WriteCache::Volatile);
+        assert_eq!(write_cache(&sysfs.path("safe")), WriteCache::None);
+        assert_eq!(write_cache(&sysfs.path("gone")), WriteCache::Unknown);
     }
 
     #[test]
@@ -224,11 +222,8 @@ mod tests {
 
     #[test]
     fn the_probe_leaves_nothing_behind() {
-        let dir = std::env::temp_dir().join(format!("probe-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        let metadata = inspect(&dir).unwrap();
-        assert_eq!(metadata.path, dir);
-        assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
-        fs::remove_dir_all(dir).unwrap();
+        let dir = Fixture::empty();
+        assert_eq!(inspect(&dir.root).unwrap().path, dir.root);
+        assert_eq!(fs::read_dir(&dir.root).unwrap().count(), 0);
     }
 }
