@@ -12,6 +12,7 @@ mod file;
 mod inbox;
 mod input;
 mod lanes;
+mod open_file;
 mod pacing;
 mod registered;
 mod sends;

@@ -5,9 +5,8 @@
 //!
 //! Soundness: memory that the kernel may access belongs to a [`Transfer`]. A transfer stays in the slab from
 //! before its entry is queued until its last completion has been reaped, even if the future waiting for it is
-//! dropped. The driver lives at least as long, because a transfer holds its file and the file holds the
-//! driver. The [`Message`] of a send stays in the slab likewise, and the kernel reads it only during a
-//! submission.
+//! dropped. A driver that is dropped before then leaks the slab. The [`Message`] of a send stays in the slab
+//! likewise, and the kernel reads it only during a submission.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
@@ -31,6 +30,7 @@ use storage::buffer::Buffer;
 use super::inbox::Inbox;
 use super::input::{Input, InputState};
 use super::lanes::{Kind, Lane, Lanes};
+use super::open_file::OpenFile;
 use super::registered::RegisteredBuffers;
 use super::sends::{Message, SendBatch};
 use super::setup::{
@@ -146,9 +146,11 @@ impl Driver {
         self.slots.register(&self.ring.borrow().submitter(), file.as_raw_fd())
     }
 
-    /// Queues a file that is no longer used for unregistering and closing.
-    pub(super) fn release_file(&self, slot: Option<u32>, file: Released) {
-        self.slots.release_file(slot, file);
+    /// Call before dropping `file`. If nothing else uses it, queues it for unregistering and closing.
+    pub(super) fn release_file(&self, file: &Rc<OpenFile>) {
+        if Rc::strong_count(file) == 1 {
+            self.slots.release_file(file);
+        }
     }
 
     /// Waits until a descriptor is ready for `events`, once.
@@ -501,7 +503,7 @@ impl Driver {
         let state = self.state.borrow_mut();
         match state.ops[key].operand {
             Operand::Transfer(_) => self.continue_transfer(state, key, result),
-            Operand::Nothing | Operand::Send(_) => finish(state, key, result),
+            Operand::Nothing | Operand::Send(_) => self.finish(state, key, result),
         }
     }
 
@@ -529,9 +531,31 @@ impl Driver {
         };
         lanes.complete(lane, bytes);
         let has_waiting = lanes.has_waiting(lane);
-        finish(state, key, result);
+        self.finish(state, key, result);
         if has_waiting {
             self.start_waiting(lane);
+        }
+    }
+
+    /// Stores the result and wakes the waiting task. Releases the borrow first, because waking or freeing
+    /// memory runs code that re-enters the driver.
+    #[inline]
+    fn finish(&self, mut state: RefMut<'_, State>, key: usize, result: i32) {
+        let op = &mut state.ops[key];
+        assert!(op.result.replace(result).is_none(), "an operation completes once");
+        if op.dropped {
+            let op = state.ops.remove(key);
+            drop(state);
+            // The transfer may have outlived every handle of its file.
+            if let Operand::Transfer(transfer) = &op.operand {
+                self.release_file(transfer.file());
+            }
+            return;
+        }
+        let waker = op.waker.take();
+        drop(state);
+        if let Some(waker) = waker {
+            waker.wake();
         }
     }
 
@@ -545,25 +569,12 @@ impl Driver {
     }
 }
 
-/// Stores the result and wakes the waiting task. Releases the borrow first, because waking or freeing memory
-/// runs code that re-enters the driver.
-#[inline]
-fn finish(mut state: RefMut<'_, State>, key: usize, result: i32) {
-    let op = &mut state.ops[key];
-    assert!(op.result.replace(result).is_none(), "an operation completes once");
-    if op.dropped {
-        let _op = state.ops.remove(key);
-        return drop(state);
-    }
-    let waker = op.waker.take();
-    drop(state);
-    if let Some(waker) = waker {
-        waker.wake();
-    }
-}
-
 impl Drop for Driver {
     fn drop(&mut self) {
+        // Only after a panic or a failure of the ring. Closing the ring does not wait for the device.
+        if self.has_transfers() {
+            std::mem::forget(std::mem::take(&mut self.state.get_mut().ops));
+        }
         if let Some(inbox) = &self.inbox {
             inbox.borrow().unregister(&self.ring.borrow().submitter());
         }
@@ -646,15 +657,51 @@ const POSTED_PER_CALL: usize = 20;
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::thread;
 
+    use storage::disk::Class;
     use test_support::polling::wait_until;
     use test_support::prerequisites::skip;
 
     use super::super::setup::SUBMISSIONS;
     use super::super::wakeups::Eventfd;
     use super::*;
+    use crate::file_system::Inline;
     use crate::mailbox::Wakeup;
+
+    /// Starts a read and drops its future. Returns a driver whose slab is the only owner of the file.
+    fn with_abandoned_transfer(open_token: &Arc<()>) -> io::Result<Rc<Driver>> {
+        let driver = Driver::new(Eventfd::new()?.try_clone()?, 0, 1, 1)?;
+        let file = File::open("/dev/null")?;
+        let slot = driver.register_file(&file);
+        let open = Rc::new(OpenFile::new(file, 0, slot, Inline::All, open_token));
+        drop(driver.transfer(Transfer::read(open.clone(), 0, Buffer::heap(4096), 4096, Class::Read)));
+        driver.release_file(&open);
+        Ok(driver)
+    }
+
+    #[test]
+    fn an_abandoned_transfer_releases_its_file_when_it_completes() {
+        let Ok(driver) = with_abandoned_transfer(&Arc::default()) else {
+            return skip("io_uring is not available");
+        };
+        assert!(!driver.has_released_files());
+        driver.drain_transfers().unwrap();
+        driver.submit_queued().unwrap();
+        assert_eq!(driver.take_files_to_close().len(), 1);
+    }
+
+    #[test]
+    fn a_dropped_driver_frees_no_transfer_in_flight() {
+        let open_token = Arc::default();
+        let Ok(driver) = with_abandoned_transfer(&open_token) else {
+            return skip("io_uring is not available");
+        };
+        driver.submit_queued().unwrap();
+        drop(driver);
+        assert!(Arc::strong_count(&open_token) > 1);
+    }
 
     #[test]
     fn a_burst_of_events_is_reaped_in_one_round() {

@@ -1,11 +1,8 @@
 //! `Disk` and `File` on the core's ring. Operations other than direct I/O run on the helper threads.
 
-use std::cell::{Cell, OnceCell};
 use std::fs;
 use std::io;
-use std::os::fd::{AsRawFd, RawFd};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -16,13 +13,12 @@ use storage::disk::{
 };
 
 use super::driver::{Driver, Operand, Pending};
-use super::slots::Released;
+use super::open_file::OpenFile;
 use super::transfer::{Source, Transfer};
 
 use crate::blocking::BlockingDisk;
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, Span};
-use crate::file_system::Inline;
 use crate::fsyncs;
 use crate::host::recent_ns;
 use crate::offload::resident_buffer;
@@ -42,19 +38,9 @@ impl RingDisk {
         let (ops, path) = (self.blocking.ops().clone(), path.to_owned());
         let file = self.ctx.blocking(self.blocking.dir(), move || ops.open(&path, mode, true)).await?;
         let slot = self.driver.register_file(&file);
-        let file = Arc::new(file);
-        let open_token = self.ctx.shared.files_open.clone();
-        let open = OpenFile {
-            file: Some(file),
-            dir: self.blocking.dir(),
-            slot,
-            inline: self.ctx.shared.dirs[self.blocking.dir()].file_system.inline,
-            written_end: Cell::new(0),
-            driver: self.driver.clone(),
-            cached: OnceCell::new(),
-            _open_tokens: [open_token.clone(), open_token],
-        };
-        Ok(Rc::new(RingFile { ctx: self.ctx.clone(), open: Rc::new(open) }))
+        let (dir, shared) = (self.blocking.dir(), &self.ctx.shared);
+        let open = OpenFile::new(file, dir, slot, shared.dirs[dir].file_system.inline, &shared.files_open);
+        Ok(Rc::new(RingFile { ctx: self.ctx.clone(), driver: self.driver.clone(), open: Rc::new(open) }))
     }
 }
 
@@ -125,90 +111,23 @@ impl Disk for RingDisk {
     }
 }
 
-/// An open file and its slot in the ring's file table. It stays open while a transfer is in flight.
-pub(super) struct OpenFile {
-    /// `None` only during `drop`.
-    file: Option<Arc<fs::File>>,
-    /// The index of its data directory.
-    dir: usize,
-    slot: Option<u32>,
-    inline: Inline,
-    /// The end of the furthest completed write. Files are filled in order, so a write below it overwrites.
-    written_end: Cell<u64>,
-    driver: Rc<Driver>,
-    /// A second descriptor for the file, without `O_DIRECT`, opened on first use.
-    cached: OnceCell<Arc<fs::File>>,
-    /// Counts both descriptors as open, since the second may be needed at any time.
-    _open_tokens: [Arc<()>; 2],
-}
-
-impl OpenFile {
-    pub(super) fn dir(&self) -> usize {
-        self.dir
-    }
-
-    pub(super) fn slot(&self) -> Option<u32> {
-        self.slot
-    }
-
-    /// Whether starting a read, or a write up to `write_end`, could put the core to sleep.
-    pub(super) fn needs_worker(&self, write_end: Option<u64>) -> bool {
-        match self.inline {
-            Inline::All => false,
-            Inline::Overwrites => write_end.is_none_or(|end| end > self.written_end.get()),
-            Inline::None => true,
-        }
-    }
-
-    pub(super) fn record_write(&self, end: u64) {
-        self.written_end.update(|it| it.max(end));
-    }
-
-    pub(super) fn fd(&self) -> RawFd {
-        self.file().as_raw_fd()
-    }
-
-    /// Returns a page-cache descriptor, for writes that only have to survive a process crash; they cost a
-    /// tenth of a direct write. Falls back to the direct descriptor if no second one can be opened.
-    pub(super) fn cached(&self) -> &Arc<fs::File> {
-        self.cached.get().unwrap_or_else(|| {
-            // Reopen through `/proc`, since the file may have been renamed.
-            let proc_path = format!("/proc/self/fd/{}", self.fd());
-            match fs::OpenOptions::new().write(true).open(proc_path) {
-                Ok(file) => self.cached.get_or_init(|| Arc::new(file)),
-                Err(_) => self.file(),
-            }
-        })
-    }
-
-    pub(super) fn len(&self) -> io::Result<u64> {
-        Ok(self.file().metadata()?.len())
-    }
-
-    pub(super) fn file(&self) -> &Arc<fs::File> {
-        self.file.as_ref().expect("the file is only taken in drop")
-    }
-}
-
-impl Drop for OpenFile {
-    fn drop(&mut self) {
-        if let Some(cached) = self.cached.take() {
-            self.driver.release_file(None, Released { dir: self.dir, file: cached });
-        }
-        if let Some(file) = self.file.take() {
-            self.driver.release_file(self.slot, Released { dir: self.dir, file });
-        }
-    }
-}
-
+/// A handle of an open file. It outlives the futures of its transfers, but not always the transfers.
+#[derive(Clone)]
 struct RingFile {
     ctx: Rc<CoreContext>,
+    driver: Rc<Driver>,
     open: Rc<OpenFile>,
+}
+
+impl Drop for RingFile {
+    fn drop(&mut self) {
+        self.driver.release_file(&self.open);
+    }
 }
 
 impl RingFile {
     async fn run(&self, transfer: Transfer) -> io::Result<Transfer> {
-        await_transfer(self.open.driver.transfer(transfer)).await
+        await_transfer(self.driver.transfer(transfer)).await
     }
 
     /// Submits the write immediately, since the returned future may not be polled for a long time.
@@ -216,13 +135,13 @@ impl RingFile {
         let open = self.open.clone();
         let transfer =
             Transfer::write(open, position, Source::Shared(data.clone()), Sync::Kernel, Class::Append);
-        let writing = self.open.driver.transfer(transfer);
+        let writing = self.driver.transfer(transfer);
         Box::pin(async move {
             match await_transfer(writing).await {
                 Err(error) if is_worker_unavailable(&error) => {
                     let file = self.open.cached().clone();
                     let work = move || dir_ops::write_at(&file, position, &data, Sync::Kernel);
-                    self.ctx.blocking(self.open.dir, work).await
+                    self.ctx.blocking(self.open.dir(), work).await
                 }
                 written => written.map(drop),
             }
@@ -234,7 +153,7 @@ impl RingFile {
         work: impl FnOnce(&fs::File) -> io::Result<T> + Send + 'static,
     ) -> LocalFuture<'_, io::Result<T>> {
         let file = self.open.file().clone();
-        Box::pin(self.ctx.blocking(self.open.dir, move || work(&file)))
+        Box::pin(self.ctx.blocking(self.open.dir(), move || work(&file)))
     }
 }
 
@@ -291,7 +210,7 @@ impl File for RingFile {
     }
 
     fn write_slot(self: Rc<Self>) -> Box<dyn WriteSlot> {
-        Box::new(RingWriteSlot::new(self.ctx.clone(), self.open.driver.clone(), self.open.clone()))
+        Box::new(RingWriteSlot { write: None, file: Rc::unwrap_or_clone(self), durable_since_ns: None })
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
@@ -309,7 +228,7 @@ impl File for RingFile {
     }
 
     fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
-        self.open.written_end.update(|it| it.min(bytes));
+        self.open.record_truncation(bytes);
         self.on_file(move |file| file.set_len(bytes))
     }
 
@@ -347,10 +266,9 @@ fn misaligned(position: u64, data: &[u8]) -> Option<io::Error> {
 }
 
 struct RingWriteSlot {
-    ctx: Rc<CoreContext>,
-    driver: Rc<Driver>,
-    file: Rc<OpenFile>,
+    // Order: a finished write is dropped before the handle, which must be the file's last owner to release it.
     write: Option<Write>,
+    file: RingFile,
     /// The start of the write, if it counts as an fsync.
     durable_since_ns: Option<u64>,
 }
@@ -361,10 +279,6 @@ enum Write {
 }
 
 impl RingWriteSlot {
-    fn new(ctx: Rc<CoreContext>, driver: Rc<Driver>, file: Rc<OpenFile>) -> Self {
-        Self { ctx, driver, file, write: None, durable_since_ns: None }
-    }
-
     #[inline]
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let pending = match self.write.as_mut().expect("a write has started") {
@@ -397,9 +311,9 @@ impl RingWriteSlot {
 
     fn repeat_on_helper(&self, transfer: Transfer) -> Write {
         let (position, data, sync) = transfer.into_write().expect("a slot only writes");
-        let file = self.file.file().clone();
+        let file = self.file.open.file().clone();
         let work = move || dir_ops::write_at(&file, position, data.bytes(), sync);
-        Write::Elsewhere(Box::pin(self.ctx.blocking(self.file.dir(), work)))
+        Write::Elsewhere(Box::pin(self.file.ctx.blocking(self.file.open.dir(), work)))
     }
 }
 
@@ -411,9 +325,14 @@ impl WriteSlot for RingWriteSlot {
         self.write = Some(match misaligned(position, data.as_ref()) {
             Some(error) => Write::Elsewhere(Box::pin(std::future::ready(Err(error)))),
             None => {
-                let transfer =
-                    Transfer::write(self.file.clone(), position, Source::Owned(data), sync, Class::Append);
-                Write::InRing(self.driver.transfer(transfer))
+                let transfer = Transfer::write(
+                    self.file.open.clone(),
+                    position,
+                    Source::Owned(data),
+                    sync,
+                    Class::Append,
+                );
+                Write::InRing(self.file.driver.transfer(transfer))
             }
         });
     }
@@ -425,45 +344,5 @@ impl WriteSlot for RingWriteSlot {
             fsyncs::record(Duration::from_nanos(recent_ns() - since_ns));
         }
         Poll::Ready(written)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use io_uring::squeue::Flags;
-    use test_support::prerequisites::skip;
-
-    use super::super::wakeups::Eventfd;
-    use super::*;
-
-    #[test]
-    fn only_transfers_that_could_sleep_go_to_a_worker() {
-        let Ok(driver) = Driver::new(Eventfd::new().unwrap().try_clone().unwrap(), 0, 1, 1) else {
-            return skip("io_uring is not available");
-        };
-        let is_async = |mut transfer: Transfer| {
-            let entry = transfer.entry(|_| None);
-            transfer.completed(4096);
-            // An entry shows its flags only in this way.
-            format!("{entry:?}") == format!("{:?}", entry.flags(Flags::ASYNC))
-        };
-        let found = [Inline::All, Inline::Overwrites, Inline::None].map(|inline| {
-            let (file, driver) = (Some(Arc::new(fs::File::open("/dev/null").unwrap())), driver.clone());
-            let (dir, slot, written_end, cached, _open_tokens) = Default::default();
-            let open =
-                Rc::new(OpenFile { file, dir, slot, inline, written_end, driver, cached, _open_tokens });
-            let write = |at| {
-                Transfer::write(
-                    open.clone(),
-                    at,
-                    Source::Shared(vec![0; 4096].into()),
-                    Sync::Later,
-                    Class::Append,
-                )
-            };
-            let read = Transfer::read(open.clone(), 0, Buffer::heap(4096), 4096, Class::Read);
-            [write(0), write(0), write(4096), read].map(is_async)
-        });
-        assert_eq!(found, [[false; 4], [true, false, true, true], [true; 4]]);
     }
 }

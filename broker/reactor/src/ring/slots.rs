@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use io_uring::Submitter;
 
+use super::open_file::OpenFile;
 use crate::limits;
 
 /// A file that is no longer used, with the index of its data directory.
@@ -61,7 +62,14 @@ impl FileSlots {
     }
 
     /// Queues a file that is no longer used for unregistering and closing.
-    pub(super) fn release_file(&self, slot: Option<u32>, file: Released) {
+    pub(super) fn release_file(&self, open: &OpenFile) {
+        if let Some(cached) = open.opened_cached() {
+            self.release_descriptor(None, Released { dir: open.dir(), file: cached.clone() });
+        }
+        self.release_descriptor(open.slot(), Released { dir: open.dir(), file: open.file().clone() });
+    }
+
+    fn release_descriptor(&self, slot: Option<u32>, file: Released) {
         self.released.update(|it| it + 1);
         match slot {
             Some(slot) => self.to_unregister.borrow_mut().push((slot, file)),

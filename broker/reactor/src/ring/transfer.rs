@@ -12,8 +12,8 @@ use io_uring::{opcode, types};
 use storage::buffer::Buffer;
 use storage::disk::{BLOCK_BYTES, Class, Sync};
 
-use super::file::OpenFile;
 use super::lanes::{Kind, Lane};
+use super::open_file::OpenFile;
 use super::pacing::{PACED_BYTES_MIN, PIECE_BYTES};
 use crate::sys;
 
@@ -92,6 +92,10 @@ impl Transfer {
         class: Class,
     ) -> Self {
         Self { file, memory, position, done: 0, total, retries: 0, started_ns: None, sync, class }
+    }
+
+    pub(super) fn file(&self) -> &Rc<OpenFile> {
+        &self.file
     }
 
     pub(super) fn lane(&self) -> Lane {
@@ -254,3 +258,38 @@ fn piece_bytes(class: Class) -> usize {
 
 /// Maximum retries of an operation that is repeatedly interrupted or returns a short count.
 const RETRIES_MAX: u32 = 16;
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::file_system::Inline;
+
+    #[test]
+    fn only_transfers_that_could_sleep_go_to_a_worker() {
+        let is_async = |mut transfer: Transfer| {
+            let entry = transfer.entry(|_| None);
+            transfer.completed(4096);
+            // An entry shows its flags only in this way.
+            format!("{entry:?}") == format!("{:?}", entry.flags(Flags::ASYNC))
+        };
+        let found = [Inline::All, Inline::Overwrites, Inline::None].map(|inline| {
+            let file = File::open("/dev/null").unwrap();
+            let open = Rc::new(OpenFile::new(file, 0, None, inline, &Arc::default()));
+            let write = |at| {
+                Transfer::write(
+                    open.clone(),
+                    at,
+                    Source::Shared(vec![0; 4096].into()),
+                    Sync::Later,
+                    Class::Append,
+                )
+            };
+            let read = Transfer::read(open.clone(), 0, Buffer::heap(4096), 4096, Class::Read);
+            [write(0), write(0), write(4096), read].map(is_async)
+        });
+        assert_eq!(found, [[false; 4], [true, false, true, true], [true; 4]]);
+    }
+}
