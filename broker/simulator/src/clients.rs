@@ -54,7 +54,7 @@ impl Clients {
     pub(crate) fn new(world: &World, brokers: &[SocketAddr], partitions: i32, history: History) -> Self {
         Self {
             world: world.clone(),
-            process: Process::start(world, "clients", IpAddr::V4(Ipv4Addr::new(10, 0, 1, 1)), 1, &[]),
+            process: world.start_process("clients", IpAddr::V4(Ipv4Addr::new(10, 0, 1, 1)), 1, &[]),
             brokers: brokers.into(),
             partitions,
             history: Rc::new(history),

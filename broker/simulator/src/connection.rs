@@ -12,26 +12,28 @@ use reactor::{Conn, Listener, Socket, Stream};
 use storage::buffer::has_poison;
 use storage::disk::LocalFuture;
 
-use crate::network::{ATTEMPTS_MAX, Packet, RETRANSMIT_TIMEOUT, State, random_latency};
-use crate::world::World;
+use crate::network::{ATTEMPTS_MAX, Packet, RETRANSMIT_TIMEOUT, SharedNetwork, State, random_latency};
 
 /// A listening socket of one process.
 pub(crate) struct SimulatedListener {
-    pub(crate) world: World,
+    pub(crate) network: SharedNetwork,
     pub(crate) process: u64,
     pub(crate) address: SocketAddr,
 }
 
 impl Listener for SimulatedListener {
     fn listen(&self) -> io::Result<()> {
-        self.world.network().listening(self.process, self.address).ok_or(ErrorKind::NotConnected)?.is_open =
-            true;
+        self.network
+            .borrow_mut()
+            .listening(self.process, self.address)
+            .ok_or(ErrorKind::NotConnected)?
+            .is_open = true;
         Ok(())
     }
 
     fn accept(&self) -> LocalFuture<'_, io::Result<Socket>> {
         Box::pin(poll_fn(|context| {
-            let mut network = self.world.network();
+            let mut network = self.network.borrow_mut();
             let listening = network.listening(self.process, self.address);
             let listening = listening.ok_or(ErrorKind::NotConnected)?;
             match listening.arrived.pop_front() {
@@ -51,47 +53,48 @@ impl Listener for SimulatedListener {
 
 impl Drop for SimulatedListener {
     fn drop(&mut self) {
-        self.world.network().stop_listening(&self.world, self.process, self.address);
+        self.network.borrow_mut().stop_listening(self.process, self.address);
     }
 }
 
 /// Connects, retrying with exponential backoff as a kernel does.
 pub(crate) async fn connect(
-    world: World,
+    network: SharedNetwork,
     process: u64,
     from: IpAddr,
     to: SocketAddr,
 ) -> io::Result<Rc<dyn Conn>> {
+    let timeline = network.borrow().timeline().clone();
     for attempt in 0..ATTEMPTS_MAX {
-        let delay = world.network().links.delay((from, to));
-        world.sleep(delay + random_latency(&world)).await;
-        let is_dropped = |from, to| world.network().drops_packets(from, to);
-        let is_cut = world.network().links.is_cut((from, to));
+        let delay = network.borrow().links.delay((from, to));
+        timeline.sleep(delay + random_latency(&timeline)).await;
+        let is_dropped = |from, to| network.borrow().drops_packets(from, to);
+        let is_cut = network.borrow().links.is_cut((from, to));
         if !is_cut && !is_dropped(from, to.ip()) && !is_dropped(to.ip(), from) {
-            let end = world.network().connect(process, from, to)?;
-            let connected = SimulatedConn::open(&world, end);
-            world.sleep(delay + random_latency(&world)).await;
+            let end = network.borrow_mut().connect(process, from, to)?;
+            let connected = SimulatedConn::open(&network, end);
+            timeline.sleep(delay + random_latency(&timeline)).await;
             return Ok(connected);
         }
-        world.sleep(RETRANSMIT_TIMEOUT * (1 << attempt)).await;
+        timeline.sleep(RETRANSMIT_TIMEOUT * (1 << attempt)).await;
     }
     Err(ErrorKind::TimedOut.into())
 }
 
 /// One end of a connection. Dropping it closes that end.
 pub(crate) struct SimulatedConn {
-    world: World,
+    network: SharedNetwork,
     end: u64,
     is_released: Cell<bool>,
 }
 
 impl SimulatedConn {
-    pub(crate) fn open(world: &World, end: u64) -> Rc<dyn Conn> {
-        Rc::new(Self { world: world.clone(), end, is_released: Cell::new(false) })
+    pub(crate) fn open(network: &SharedNetwork, end: u64) -> Rc<dyn Conn> {
+        Rc::new(Self { network: network.clone(), end, is_released: Cell::new(false) })
     }
 
     fn poll_read(&self, context: &Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
-        let mut network = self.world.network();
+        let mut network = self.network.borrow_mut();
         let Some(end) = network.end(self.end) else { return Poll::Ready(Ok(0)) };
         if let Some(first) = end.arrived.front_mut() {
             let spare_capacity = into.capacity() - into.len();
@@ -116,7 +119,7 @@ impl SimulatedConn {
 
     /// Sends as much of `rest` as the peer's window allows, in packets of random size.
     fn poll_write(&self, context: &Context<'_>, rest: &mut Bytes) -> Poll<io::Result<()>> {
-        let mut network = self.world.network();
+        let mut network = self.network.borrow_mut();
         match network.end(self.end).map(|end| end.state) {
             Some(State::Open | State::Finished) => {}
             Some(State::Broken(kind)) => return Poll::Ready(Err(kind.into())),
@@ -129,11 +132,15 @@ impl SimulatedConn {
                 return Poll::Pending;
             }
             let remaining = rest.len() as u64;
-            let piece = if self.world.below(4) == 0 { 1 + self.world.below(remaining) } else { remaining };
+            let piece = if network.timeline().below(4) == 0 {
+                1 + network.timeline().below(remaining)
+            } else {
+                remaining
+            };
             let piece = rest.split_to(piece.min(PIECE_BYTES_MAX) as usize);
             assert!(!has_poison(&piece), "a message has stale bytes of a reused buffer");
             // A copy, as in a kernel, or the peer would keep the sender's buffer.
-            network.send(&self.world, self.end ^ 1, Packet::Data(Bytes::copy_from_slice(&piece)));
+            network.send(self.end ^ 1, Packet::Data(Bytes::copy_from_slice(&piece)));
         }
         Poll::Ready(Ok(()))
     }
@@ -155,19 +162,19 @@ impl Conn for SimulatedConn {
     }
 
     fn peer_is_done(&self) -> bool {
-        let mut network = self.world.network();
+        let mut network = self.network.borrow_mut();
         network.end(self.end).is_none_or(|end| end.state != State::Open)
     }
 
     fn close(&self) {
         if !self.is_released.get() {
-            self.world.network().close(&self.world, self.end);
+            self.network.borrow_mut().close(self.end);
         }
     }
 
     fn release(&self) -> io::Result<Socket> {
         let (local, peer) = {
-            let mut network = self.world.network();
+            let mut network = self.network.borrow_mut();
             network.end(self.end).ok_or(ErrorKind::NotConnected)?.addresses()
         };
         self.is_released.set(true);

@@ -1,9 +1,9 @@
 //! Deterministic simulation of complete brokers: one thread, one seed, virtual time.
 //!
 //! The production code runs unchanged, from the connection to the disk; only the runtime under it is
-//! simulated. [`World`] owns the clock and the scheduler, [`Process`] provides the reactor's `Host`,
-//! `network` its sockets, and the disk is `storage::disk::memory`. The same seed gives the same run, step by
-//! step.
+//! simulated. `timeline` has the clock and the randomness, `process` provides the reactor's `Host`, `network`
+//! its sockets, and the disk is `storage::disk::memory`. `world` owns them and schedules the cores. The same
+//! seed gives the same run, step by step.
 
 #[cfg(test)]
 mod activity;
@@ -40,6 +40,7 @@ mod slow_disk;
 mod stored_log;
 pub mod three_brokers;
 mod tier;
+mod timeline;
 mod topic_changes;
 mod topology;
 mod trace;

@@ -1,9 +1,11 @@
 //! A simulated network with delays, partitions and packet loss. Each connection keeps its order, as in TCP;
 //! there is no ordering between connections.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
+use std::rc::{Rc, Weak};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -12,10 +14,14 @@ use protocol::crc32c::crc32c;
 use reactor::{Socket, Stream};
 
 use crate::links::{Link, Links, WINDOW_BYTES_MIN};
-use crate::world::World;
+use crate::timeline::Timeline;
 
-#[derive(Default)]
+pub(crate) type SharedNetwork = Rc<RefCell<Network>>;
+
 pub(crate) struct Network {
+    timeline: Timeline,
+    /// For the events that deliver packets.
+    this: Weak<RefCell<Self>>,
     listening: BTreeMap<SocketAddr, Listening>,
     /// The two ends of a connection have consecutive numbers, the first of them even.
     ends: BTreeMap<u64, End>,
@@ -122,6 +128,25 @@ impl End {
 }
 
 impl Network {
+    pub(crate) fn shared(timeline: Timeline) -> SharedNetwork {
+        Rc::new_cyclic(|this| {
+            RefCell::new(Self {
+                timeline,
+                this: this.clone(),
+                listening: BTreeMap::new(),
+                ends: BTreeMap::new(),
+                connections: 0,
+                partitions: BTreeSet::new(),
+                powered_off: BTreeSet::new(),
+                links: Links::default(),
+            })
+        })
+    }
+
+    pub(crate) fn timeline(&self) -> &Timeline {
+        &self.timeline
+    }
+
     pub(crate) fn bind(&mut self, process: u64, address: SocketAddr) -> io::Result<()> {
         if self.listening.contains_key(&address) {
             return Err(ErrorKind::AddrInUse.into());
@@ -136,11 +161,11 @@ impl Network {
     }
 
     /// Closes the listening socket, and the connections that it has not accepted.
-    pub(crate) fn stop_listening(&mut self, world: &World, process: u64, address: SocketAddr) {
+    pub(crate) fn stop_listening(&mut self, process: u64, address: SocketAddr) {
         let Some(listening) = self.listening(process, address) else { return };
         for socket in std::mem::take(&mut listening.arrived) {
             if let Stream::Simulated(number) = socket.stream {
-                self.close(world, number);
+                self.close(number);
             }
         }
         self.listening.remove(&address);
@@ -151,6 +176,29 @@ impl Network {
             self.powered_off.remove(&host);
         } else {
             self.powered_off.insert(host);
+        }
+    }
+
+    pub(crate) fn set_partition(&mut self, from: IpAddr, to: IpAddr, is_on: bool) {
+        if is_on {
+            self.partitions.insert((from, to));
+        } else {
+            self.partitions.remove(&(from, to));
+        }
+    }
+
+    pub(crate) fn heal(&mut self) {
+        self.links = Links::default();
+        self.partitions.clear();
+    }
+
+    /// Resets every connection of an address, on both sides.
+    pub(crate) fn break_connections(&mut self, address: IpAddr) {
+        let numbers = self.ends.iter().filter(|(_, end)| end.local.ip() == address);
+        let numbers: Vec<u64> = numbers.map(|(number, _)| *number).collect();
+        for number in numbers {
+            self.arrive(number, Packet::Reset);
+            self.arrive(number ^ 1, Packet::Reset);
         }
     }
 
@@ -189,13 +237,13 @@ impl Network {
     }
 
     /// Closes all sockets of a dead process, or leaves them half-open.
-    pub(crate) fn abandon(&mut self, world: &World, process: u64, teardown: Teardown) {
+    pub(crate) fn abandon(&mut self, process: u64, teardown: Teardown) {
         self.listening.retain(|_, listening| listening.process != process);
         let numbers = self.ends.iter().filter(|(_, end)| end.process == process);
         let numbers: Vec<u64> = numbers.map(|(number, _)| *number).collect();
         for number in numbers {
             match teardown {
-                Teardown::Closed => self.close(world, number),
+                Teardown::Closed => self.close(number),
                 Teardown::Silent => {
                     self.ends.get_mut(&number).into_iter().for_each(|it| it.state = State::Silent)
                 }
@@ -204,7 +252,7 @@ impl Network {
     }
 
     /// Closes both directions. Data written earlier still arrives, unless this end has unread data.
-    pub(crate) fn close(&mut self, world: &World, number: u64) {
+    pub(crate) fn close(&mut self, number: u64) {
         let Some(end) = self.ends.get_mut(&number) else { return };
         if matches!(end.state, State::Closed | State::Silent) {
             return;
@@ -217,7 +265,7 @@ impl Network {
             self.ends.remove(&(number ^ 1));
             return;
         }
-        self.send(world, number ^ 1, if has_unread { Packet::Reset } else { Packet::Finish });
+        self.send(number ^ 1, if has_unread { Packet::Reset } else { Packet::Finish });
     }
 
     /// Changes the state of an end and wakes the tasks that wait to read or write there.
@@ -231,7 +279,7 @@ impl Network {
     }
 
     /// Queues a packet for delivery to an end.
-    pub(crate) fn send(&mut self, world: &World, to: u64, packet: Packet) {
+    pub(crate) fn send(&mut self, to: u64, packet: Packet) {
         // Packets that follow lost bytes never arrive.
         let Some(end) = self.ends.get_mut(&to).filter(|end| end.retransmissions <= ATTEMPTS_MAX) else {
             return;
@@ -239,15 +287,28 @@ impl Network {
         let bytes = if let Packet::Data(bytes) = &packet { bytes.len() } else { 0 };
         end.bytes += bytes;
         end.window_bytes = self.links.window_bytes(end.link, end.local.ip());
-        let due_ns = self.links.enqueue(end.link, end.local.ip(), bytes, world.now_ns());
+        let due_ns = self.links.enqueue(end.link, end.local.ip(), bytes, self.timeline.now_ns());
         end.in_flight.push_back((due_ns, packet));
         if end.in_flight.len() == 1 {
-            deliver_after(world, to, time_until(world, due_ns) + random_latency(world));
+            self.deliver_after(to, self.time_until(due_ns) + random_latency(&self.timeline));
         }
     }
 
+    fn time_until(&self, due_ns: u64) -> Duration {
+        Duration::from_nanos(due_ns.saturating_sub(self.timeline.now_ns()))
+    }
+
+    fn deliver_after(&self, to: u64, delay: Duration) {
+        let this = self.this.clone();
+        self.timeline.after(delay, move || {
+            if let Some(this) = this.upgrade() {
+                this.borrow_mut().deliver(to);
+            }
+        });
+    }
+
     /// Delivers the first packet in flight, or retransmits it if it is dropped.
-    fn deliver(&mut self, world: &World, to: u64) {
+    fn deliver(&mut self, to: u64) {
         let is_dropped = self.ends.get(&to).is_some_and(|end| {
             self.links.is_cut(end.link) || self.drops_packets(end.peer.ip(), end.local.ip())
         });
@@ -255,7 +316,8 @@ impl Network {
         if is_dropped {
             end.retransmissions += 1;
             if end.retransmissions <= ATTEMPTS_MAX {
-                return deliver_after(world, to, RETRANSMIT_TIMEOUT * (1 << end.retransmissions));
+                let timeout = RETRANSMIT_TIMEOUT * (1 << end.retransmissions);
+                return self.deliver_after(to, timeout);
             }
             // Only the sender notices the timeout.
             end.in_flight.clear();
@@ -266,21 +328,20 @@ impl Network {
         }
         end.retransmissions = 0;
         let Some((_, packet)) = end.in_flight.pop_front() else { return };
-        if let Some((due_ns, _)) = end.in_flight.front() {
-            deliver_after(
-                world,
+        if let Some(&(due_ns, _)) = end.in_flight.front() {
+            self.deliver_after(
                 to,
-                time_until(world, *due_ns) + Duration::from_micros(1 + world.below(100)),
+                self.time_until(due_ns) + Duration::from_micros(1 + self.timeline.below(100)),
             );
         }
-        self.arrive(world, to, packet);
+        self.arrive(to, packet);
     }
 
-    fn arrive(&mut self, world: &World, to: u64, packet: Packet) {
+    fn arrive(&mut self, to: u64, packet: Packet) {
         let Some(end) = self.ends.get_mut(&to) else { return };
         match (end.state, packet) {
             (State::Open, Packet::Data(bytes)) => {
-                world.add_to_digest(&crc32c(&bytes).to_le_bytes());
+                self.timeline.add_to_digest(&crc32c(&bytes).to_le_bytes());
                 end.arrived.push_back(bytes);
                 end.reader.take().into_iter().for_each(Waker::wake);
             }
@@ -290,57 +351,15 @@ impl Network {
                 self.set_state(to, State::Broken(ErrorKind::ConnectionReset));
             }
             // The host of a silent end has restarted, or nothing would arrive.
-            (State::Closed | State::Silent, Packet::Data(_)) => self.send(world, to ^ 1, Packet::Reset),
+            (State::Closed | State::Silent, Packet::Data(_)) => self.send(to ^ 1, Packet::Reset),
             _ => {}
         }
     }
 }
 
-impl World {
-    /// Drops all further packets from `from` to `to`.
-    pub(crate) fn partition(&self, from: IpAddr, to: IpAddr) {
-        self.network().partitions.insert((from, to));
-    }
-
-    pub(crate) fn end_partition(&self, from: IpAddr, to: IpAddr) {
-        self.network().partitions.remove(&(from, to));
-    }
-
-    pub(crate) fn heal_network(&self) {
-        self.network().links = Links::default();
-        self.network().partitions.clear();
-    }
-
-    /// Drops all further packets between two hosts.
-    pub(crate) fn separate(&self, one: IpAddr, other: IpAddr) {
-        self.partition(one, other);
-        self.partition(other, one);
-    }
-
-    /// Resets every connection of an address, on both sides.
-    pub(crate) fn break_connections(&self, address: IpAddr) {
-        let mut network = self.network();
-        let numbers = network.ends.iter().filter(|(_, end)| end.local.ip() == address);
-        let numbers: Vec<u64> = numbers.map(|(number, _)| *number).collect();
-        for number in numbers {
-            network.arrive(self, number, Packet::Reset);
-            network.arrive(self, number ^ 1, Packet::Reset);
-        }
-    }
-}
-
-fn time_until(world: &World, due_ns: u64) -> Duration {
-    Duration::from_nanos(due_ns.saturating_sub(world.now_ns()))
-}
-
-fn deliver_after(world: &World, to: u64, delay: Duration) {
-    let this = world.clone();
-    world.after(delay, move || this.network().deliver(&this, to));
-}
-
 /// A random network latency: usually short, occasionally long.
-pub(crate) fn random_latency(world: &World) -> Duration {
-    let us = if world.is_outlier(20) { world.below(20_000) } else { 20 + world.below(300) };
+pub(crate) fn random_latency(timeline: &Timeline) -> Duration {
+    let us = if timeline.is_outlier(20) { timeline.below(20_000) } else { 20 + timeline.below(300) };
     Duration::from_micros(us)
 }
 

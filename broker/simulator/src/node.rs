@@ -166,7 +166,7 @@ impl Node {
         let broker = Broker::with_disks(settings, cores, &self.disks(), &mut self.random);
         let broker = broker.unwrap_or_else(|error| panic!("node {} cannot start: {error}", self.id));
         let name = format!("node {}", self.id);
-        let process = Process::start(&self.world, &name, self.address.ip(), cores, &self.slow_disks());
+        let process = self.world.start_process(&name, self.address.ip(), cores, &self.slow_disks());
         process.set_clock_offset_ms(self.clock_offset_ms);
         for core in 0..cores {
             let store = self.bucket.as_ref().map(|bucket| bucket.store_of(self.id));

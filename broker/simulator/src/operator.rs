@@ -19,7 +19,7 @@ pub(crate) struct Operator {
 
 impl Operator {
     pub(crate) fn new(world: &World) -> Self {
-        let process = Process::start(world, "operator", IpAddr::V4(Ipv4Addr::new(10, 0, 1, 2)), 1, &[]);
+        let process = world.start_process("operator", IpAddr::V4(Ipv4Addr::new(10, 0, 1, 2)), 1, &[]);
         Self { world: world.clone(), process }
     }
 

@@ -19,20 +19,23 @@ use storage::disk::{Class, Disk, LocalFuture};
 use test_support::allocations::HeapTraffic;
 
 use crate::connection::{self, SimulatedConn, SimulatedListener};
-use crate::network::Teardown;
+use crate::network::{SharedNetwork, Teardown};
+use crate::timeline::Timeline;
 use crate::trace;
-use crate::world::World;
 
 pub(crate) struct Process {
     name: Rc<str>,
     pub(crate) address: IpAddr,
     pub(crate) number: u64,
-    world: World,
+    timeline: Timeline,
+    network: SharedNetwork,
     cores: Vec<Core>,
     random: RefCell<Random>,
     /// The offset of the wall clock from the true time.
     clock_offset_ms: Cell<i64>,
+    /// Whether it has exited or was killed.
     is_dead: Cell<bool>,
+    is_killed: Cell<bool>,
     /// As after SIGSTOP: no core runs, but the kernel still accepts connections and data.
     pub(crate) is_frozen: Cell<bool>,
     /// The longest time for which a core loses its CPU to other processes.
@@ -70,15 +73,16 @@ struct Core {
 struct Exit;
 
 impl Process {
-    /// Creates a process without tasks.
-    pub(crate) fn start(
-        world: &World,
+    /// Use `World::start_process`, which also schedules it.
+    pub(crate) fn new(
+        timeline: &Timeline,
+        network: &SharedNetwork,
         name: &str,
         address: IpAddr,
         cores: usize,
         disks: &[Rc<dyn Disk>],
     ) -> Rc<Self> {
-        let mut random = world.fork_random();
+        let mut random = timeline.fork_random();
         let mut core = || Core {
             executor: Executor::new(random.any()),
             mailbox: RefCell::new((0..cores).map(|_| VecDeque::new()).collect()),
@@ -94,11 +98,13 @@ impl Process {
             name: Rc::from(name),
             address,
             number,
-            world: world.clone(),
+            timeline: timeline.clone(),
+            network: network.clone(),
             cores: all,
             random: RefCell::new(random),
             clock_offset_ms: Cell::new(0),
             is_dead: Cell::new(false),
+            is_killed: Cell::new(false),
             is_frozen: Cell::new(false),
             preemption_ns_max: Cell::new(0),
             returned: Cell::new(0),
@@ -110,8 +116,7 @@ impl Process {
             #[cfg(test)]
             largest_step: Cell::default(),
         });
-        world.network().set_power(address, true);
-        world.add(process.clone());
+        network.borrow_mut().set_power(address, true);
         process
     }
 
@@ -136,7 +141,7 @@ impl Process {
 
     /// Runs `work` on a core, with that core's thread-local state installed.
     pub(crate) fn on<R>(self: &Rc<Self>, core: usize, work: impl FnOnce() -> R) -> R {
-        set_host(Rc::new(CoreHost { process: Rc::downgrade(self), core, world: self.world.clone() }));
+        set_host(Rc::new(CoreHost { process: Rc::downgrade(self), core, timeline: self.timeline.clone() }));
         trace::set_current_process(&self.name);
         let core_locals = &self.cores[core].core_locals;
         core_locals.borrow_mut().swap();
@@ -187,11 +192,11 @@ impl Process {
             self.has_exited.set(true);
             self.is_dead.set(true);
         }
-        if self.preemption_ns_max.get() > 0 && self.world.below(TIME_SLICE_STEPS) == 0 {
-            let time = Duration::from_nanos(self.world.below(self.preemption_ns_max.get()));
+        if self.preemption_ns_max.get() > 0 && self.timeline.below(TIME_SLICE_STEPS) == 0 {
+            let time = Duration::from_nanos(self.timeline.below(self.preemption_ns_max.get()));
             let this = self.clone();
             self.set_stuck(core, true);
-            self.world.after(time, move || this.set_stuck(core, false));
+            self.timeline.after(time, move || this.set_stuck(core, false));
         }
     }
 
@@ -218,6 +223,10 @@ impl Process {
         self.has_exited.get()
     }
 
+    pub(crate) fn is_killed(&self) -> bool {
+        self.is_killed.get()
+    }
+
     /// Makes the wall clock jump.
     pub(crate) fn set_clock_offset_ms(&self, offset_ms: i64) {
         self.clock_offset_ms.set(offset_ms);
@@ -226,9 +235,9 @@ impl Process {
     /// Kills the process at once. `teardown` determines what its peers notice.
     pub(crate) fn kill(self: &Rc<Self>, teardown: Teardown) {
         self.is_dead.set(true);
-        self.world.remove(self);
-        self.world.network().set_power(self.address, teardown == Teardown::Closed);
-        self.world.network().abandon(&self.world, self.number, teardown);
+        self.is_killed.set(true);
+        self.network.borrow_mut().set_power(self.address, teardown == Teardown::Closed);
+        self.network.borrow_mut().abandon(self.number, teardown);
         for core in 0..self.cores.len() {
             self.on(core, || {
                 self.cores[core].executor.kill();
@@ -246,7 +255,7 @@ impl Process {
 struct CoreHost {
     process: Weak<Process>,
     core: usize,
-    world: World,
+    timeline: Timeline,
 }
 
 impl CoreHost {
@@ -267,11 +276,11 @@ impl Host for CoreHost {
     }
 
     fn now_ns(&self) -> u64 {
-        self.world.now_ns()
+        self.timeline.now_ns()
     }
 
     fn wall_ms(&self) -> i64 {
-        self.world.wall_ms() + self.process().clock_offset_ms.get()
+        self.timeline.wall_ms() + self.process().clock_offset_ms.get()
     }
 
     fn random(&self) -> u64 {
@@ -280,7 +289,7 @@ impl Host for CoreHost {
 
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()> {
         self.process().tasks_and_timers.update(|count| count + 1);
-        Box::pin(self.world.sleep(duration))
+        Box::pin(self.timeline.sleep(duration))
     }
 
     fn spawn(&self, _class: Class, task: LocalFuture<'static, ()>) {
@@ -302,7 +311,7 @@ impl Host for CoreHost {
     }
 
     fn is_round_spent(&self) -> bool {
-        self.world.has_saturated_cores() && self.process().random.borrow_mut().one_in(4)
+        self.timeline.has_saturated_cores() && self.process().random.borrow_mut().one_in(4)
     }
 
     fn send(&self, core: usize, job: Job) -> bool {
@@ -316,18 +325,18 @@ impl Host for CoreHost {
     }
 
     fn offload_to(&self, _pool: Pool, work: Job) -> LocalFuture<'static, u64> {
-        let (process, world) = (self.process(), self.world.clone());
+        let (process, timeline) = (self.process(), self.timeline.clone());
         let done = Rc::new(Cell::new(false));
         let is_done = done.clone();
-        let delay = Duration::from_nanos(world.below(OFFLOADED_NS_MAX));
-        world.after(delay, move || {
+        let delay = Duration::from_nanos(timeline.below(OFFLOADED_NS_MAX));
+        timeline.after(delay, move || {
             if !process.is_dead.get() {
                 work();
                 done.set(true);
             }
         });
         Box::pin(async move {
-            world.sleep(delay).await;
+            timeline.sleep(delay).await;
             while !is_done.get() {
                 pause(1).await;
             }
@@ -344,18 +353,18 @@ impl Host for CoreHost {
         if address.ip() != process.address {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
-        self.world.network().bind(process.number, address)?;
-        Ok(Rc::new(SimulatedListener { world: self.world.clone(), process: process.number, address }))
+        process.network.borrow_mut().bind(process.number, address)?;
+        Ok(Rc::new(SimulatedListener { network: process.network.clone(), process: process.number, address }))
     }
 
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {
         let process = self.process();
-        Box::pin(connection::connect(self.world.clone(), process.number, process.address, address))
+        Box::pin(connection::connect(process.network.clone(), process.number, process.address, address))
     }
 
     fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
         match socket.stream {
-            Stream::Simulated(end) => Ok(SimulatedConn::open(&self.world, end)),
+            Stream::Simulated(end) => Ok(SimulatedConn::open(&self.process().network, end)),
             Stream::Kernel(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }

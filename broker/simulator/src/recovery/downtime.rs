@@ -24,7 +24,6 @@ use super::faults::any_crash;
 use super::model::Model;
 use crate::network::Teardown;
 use crate::node::Node;
-use crate::process::Process;
 use crate::stored_log::StoredLog;
 use crate::world::World;
 
@@ -49,7 +48,7 @@ impl OfflineRecovery<'_> {
         let earlier_errors = self.errors.count();
         let had_marker: Vec<bool> =
             node.disks().iter().map(|it| it.paths().contains(&MARKER.into())).collect();
-        let process = Process::start(self.world, "recover", node.address.ip(), 1, &[]);
+        let process = self.world.start_process("recover", node.address.ip(), 1, &[]);
         let (disks, result) = (node.slow_disks(), Rc::new(RefCell::new(None)));
         let slot = result.clone();
         process.spawn(0, async move {

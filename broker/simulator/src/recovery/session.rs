@@ -36,7 +36,7 @@ const ATTEMPTS_MAX: u32 = 11;
 
 impl Session {
     pub(super) fn new(world: &World, broker: SocketAddr) -> Self {
-        let process = Process::start(world, "client", IpAddr::V4(Ipv4Addr::new(10, 0, 1, 1)), 1, &[]);
+        let process = world.start_process("client", IpAddr::V4(Ipv4Addr::new(10, 0, 1, 1)), 1, &[]);
         Self { world: world.clone(), process, broker, client: None, steps_left: u64::MAX, is_broken: false }
     }
 
