@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use crate::LAYERS;
 use crate::source::{imports, line_of, occurrences, use_paths};
 use crate::tree::Tree;
-use crate::{ALLOWED_CYCLES, LAYERS};
 
 const SERVER: &str = "broker/server/src/";
 
@@ -58,11 +58,7 @@ pub(crate) fn cycles(tree: &Tree) -> Vec<String> {
     for (directory, _) in tree.crates() {
         let root = format!("{directory}/src/");
         let uses = file_uses(tree, &root);
-        let is_allowed = |user: &str, used: &str| {
-            let mut of_crate = ALLOWED_CYCLES.iter().filter(|(place, _)| *place == directory);
-            of_crate.any(|(_, files)| files.contains(&user) && files.contains(&used))
-        };
-        let cyclic = uses.iter().filter(|(user, used)| !is_allowed(user, used) && reaches(&uses, used, user));
+        let cyclic = uses.iter().filter(|(user, used)| reaches(&uses, used, user));
         found.extend(
             cyclic.map(|(user, used)| format!("{root}{user}.rs uses `{used}`, which forms an import cycle")),
         );
@@ -147,17 +143,5 @@ mod tests {
             ]
         );
         assert!(cycles(&tree("use super::A; // crate::B")).is_empty());
-    }
-
-    #[test]
-    fn an_allowed_cycle_admits_no_other_file() {
-        let tree = Tree::of(&[
-            ("broker/simulator/Cargo.toml", ""),
-            ("broker/simulator/src/world.rs", "use crate::network::Network; use crate::ledger::Ledger;"),
-            ("broker/simulator/src/network.rs", "use crate::world::World;"),
-            ("broker/simulator/src/ledger.rs", "use crate::world::World;"),
-        ]);
-        let found = cycles(&tree);
-        assert!(found.len() == 2 && found.iter().all(|line| line.contains("ledger")), "{found:?}");
     }
 }

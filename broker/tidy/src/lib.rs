@@ -179,14 +179,6 @@ const ON_CORES: &[&str] = &[
     "broker/tiering",
 ];
 
-/// A crate's directory, and files in it that may use each other in a cycle.
-const ALLOWED_CYCLES: &[(&str, &[&str])] = &[
-    // An operation in flight keeps its file open, and the file submits operations.
-    ("broker/reactor", &["ring/driver", "ring/file", "ring/transfer"]),
-    // The world owns the network and the processes, which schedule events in it.
-    ("broker/simulator", &["world", "network", "process", "connection"]),
-];
-
 /// The types whose cells other modules can still write: package, type, count. Never add or raise a row.
 const WRITABLE_CELLS: &[(&str, &str, usize)] = &[
     ("http-api", "Consumer", 1),
