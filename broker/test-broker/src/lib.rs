@@ -9,7 +9,6 @@ pub mod commands;
 pub mod group_member;
 pub mod healthy_client;
 pub mod http;
-pub mod kill_schedule;
 pub mod ports;
 pub mod server;
 pub mod share_consumer;

@@ -7,7 +7,7 @@
 #
 # BOOTSTRAP      a running broker for the suites that share one; otherwise MILLSTREAM_BIN is started. With
 #                neither, Apache Kafka is started, which validates the suites themselves.
-# ROUNDS         how often kill-nine, exactly-once, transform, chaos and schemas kill brokers; cluster's faults
+# ROUNDS         the rounds of kills in kill-nine, exactly-once, transform, chaos and schemas; cluster's faults
 # SEED           the seed of their random choices
 # RELEASED_BIN   a binary of the last release, for upgrade and released
 # BENCH_BIN      a millstream-bench, for cluster-times
@@ -253,7 +253,7 @@ kill_nine() {
   prepare_restarts "$scratch/killed" "$port"
   "$cache/python/bin/python" "$here/kill_nine.py" "$scratch/killed" "$port" "${ROUNDS:-5}" "${command[@]}" || return 1
   # After the final clean shutdown, Kafka's own tool checks the files that went through the kills.
-  if [ -n "${MILLSTREAM_BIN:-}" ] && has_java > /dev/null; then "$here/dump_log.sh" "$scratch/killed/data"; fi
+  if [ -n "${MILLSTREAM_BIN:-}" ] && has_java > /dev/null; then "$here/dump_log.sh" "$scratch/killed"; fi
 }
 
 # Kills the broker repeatedly while a Kafka Streams program counts words.
@@ -280,13 +280,13 @@ exactly_once() {
   return $status
 }
 
-# Kills the broker repeatedly while three clients copy records in transactions.
+# Kills the broker repeatedly while four clients copy records in transactions.
 transform() {
   local command pid= port
   port=$("$here/free_port.sh")
   prepare_restarts "$scratch/transform" "$port"
   MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} ${quick[*]/#/--set }" SUITE_SECONDS=${SUITE_SECONDS:-900} limited "$cache/python/bin/python" "$here/transform.py" "$scratch/transform" "$port" "${ROUNDS:-15}" \
-    "java='$here/kafka.sh' run Transform" \
+    "java='$here/kafka.sh' run Transform" "librdkafka=$cache/python/bin/python $here/python/confluent_transformer.py" \
     "franz-go=$cache/franz-go transform" "kafka-python=$cache/python/bin/python $here/python/transformer.py" -- "${command[@]}"
 }
 

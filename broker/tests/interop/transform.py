@@ -113,6 +113,8 @@ def main():
             for program, since in [(it, it.committed) for it in programs]:
                 check(program, lambda: program.await_progress(since))
             time.sleep(random.uniform(0, 0.6))
+            if not broker.is_running():
+                raise AssertionError("the broker has ended by itself")
             broker.kill()
             broker.start()
         if writer.finish() or writer.failed:
@@ -124,7 +126,7 @@ def main():
     finally:
         for program in programs:
             program.process.kill()
-        if broker.pid:
+        if broker.is_running():
             broker.stop()
     sys.exit(bool(failed))
 

@@ -33,6 +33,7 @@ mod groups;
 mod growth;
 mod hostile;
 mod huge_pages;
+mod late_offset_commits;
 mod log_cleaning;
 mod log_dir_moves;
 mod metadata;
