@@ -99,7 +99,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/tidy", "tidy", &[]),
     ("protocol/test-vectors", "test-vectors", &["protocol"]),
     ("broker/conformance", "conformance", &[]),
-    ("broker/test-broker", "test-broker", &["protocol", "storage", "client", "test-support"]),
+    ("broker/test-broker", "test-broker", &["protocol", "client", "test-support"]),
     ("broker/test-support", "test-support", &["protocol"]),
     // Not `client`: the load must not depend on the client that is developed with the broker.
     ("bench-harness", "bench-harness", &["protocol", "security", "tuning"]),
@@ -143,7 +143,6 @@ const PRINTERS: &[&str] = &[
     "broker/test-support/src/prerequisites.rs",
     "bench-harness/",
     "/tests/",
-    "/benches/",
 ];
 
 /// Words banned in crates that must not do I/O or read the clock: directory, words.

@@ -54,8 +54,7 @@ pub(crate) fn unused_dependencies(tree: &Tree) -> Vec<String> {
             let own = files.iter().filter(|(path, _)| prefixes.iter().any(|it| path.starts_with(it)));
             own.map(|(_, code)| code.as_str()).collect()
         };
-        let (product, all) =
-            (code(&["src/", "build.rs"], false), code(&["src/", "tests/", "benches/"], true));
+        let (product, all) = (code(&["src/", "build.rs"], false), code(&["src/", "tests/"], true));
         for Dependency { name, section } in dependencies(manifest) {
             let code = if section.contains("dev-") { &all } else { &product };
             if name != WORKSPACE_HACK && !names_crate(code, name) {

@@ -12,7 +12,7 @@ pub(crate) fn dead_files(tree: &Tree) -> Vec<String> {
         path.contains("/fuzz/")
             || name == "build.rs"
             || last == "bin"
-            || (["tests", "benches", "examples"].contains(&last) && !directory.contains("/src/"))
+            || (["tests", "examples"].contains(&last) && !directory.contains("/src/"))
             || (last == "src" && name == "lib.rs")
             || name == "main.rs"
     };
