@@ -291,4 +291,21 @@ mod tests {
         assert_eq!(&bytes[..4], b"abc\0");
         assert_eq!(bytes.as_ptr() as usize % BLOCK_BYTES, 0);
     }
+
+    #[test]
+    fn pieces_stay_valid_while_the_buffer_fills() {
+        let mut shared = SharedBuffer::new(Buffer::heap(1), 2);
+        let mut first = shared.push(b"one", |copy| copy[0] = b'O');
+        let sent = first.clone().into_bytes();
+        let borrowed = &*first;
+        let second = shared.push(b"two", |_| {});
+        let blocks = shared.into_blocks(b"<>");
+        assert_eq!((borrowed, &blocks[..9], blocks.len()), (&b"One"[..], &b"<>Onetwo\0"[..], BLOCK_BYTES));
+        drop(blocks);
+        assert!(first.join(&second));
+        first.truncate(5);
+        assert_eq!(&*first, b"Onetw");
+        drop((first, second));
+        assert_eq!(&sent[..], b"One");
+    }
 }

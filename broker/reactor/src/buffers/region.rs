@@ -1,4 +1,6 @@
 //! An address range of a pool, which other threads share to return buffers and to map or release memory.
+//!
+//! Under Miri, which lacks them, the calls that only affect where memory is resident are left out.
 
 use std::alloc::{Layout, handle_alloc_error};
 use std::ops::Range;
@@ -34,14 +36,17 @@ unsafe impl Sync for Region {}
 impl Region {
     pub(super) fn reserve(positions: Range<usize>, returns: Arc<SegQueue<(Range<usize>, Return)>>) -> Self {
         let bytes = positions.len() + HUGE_PAGE_BYTES;
-        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
+        let flags =
+            libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | if cfg!(miri) { 0 } else { libc::MAP_NORESERVE };
         // SAFETY: a new anonymous mapping does not affect existing memory.
         let address =
             unsafe { libc::mmap(ptr::null_mut(), bytes, libc::PROT_READ | libc::PROT_WRITE, flags, -1, 0) };
         if address == libc::MAP_FAILED {
             handle_alloc_error(Layout::array::<u8>(bytes).expect("a region fits in memory"));
         }
-        prefer_current_node(address, bytes);
+        if !cfg!(miri) {
+            prefer_current_node(address, bytes);
+        }
         let mapping = NonNull::new(address.cast()).expect("mmap never returns the null page");
         Self { mapping, positions, returns }
     }
@@ -140,7 +145,7 @@ fn advise(memory: &mut [u8], page_bytes: usize, advice: libc::c_int) -> bool {
     let pages = &mut memory[skipped..];
     let bytes = pages.len() - pages.len() % page_bytes;
     // SAFETY: the range is borrowed exclusively, and at most becomes zeros.
-    bytes == 0 || unsafe { libc::madvise(pages.as_mut_ptr().cast(), bytes, advice) } == 0
+    cfg!(miri) || bytes == 0 || unsafe { libc::madvise(pages.as_mut_ptr().cast(), bytes, advice) } == 0
 }
 
 pub(crate) fn page_bytes() -> usize {

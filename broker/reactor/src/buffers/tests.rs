@@ -1,5 +1,6 @@
 use std::collections::VecDeque;
 use std::path::Path;
+use std::sync::mpsc;
 use std::thread;
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -39,6 +40,7 @@ fn a_returned_buffer_is_lent_again_as_it_is_and_may_outlive_the_pool() {
 }
 
 #[test]
+#[cfg_attr(miri, ignore = "Miri lacks mincore")]
 fn only_helpers_fault_memory_in_and_release_it() {
     let jobs = Rc::new(RefCell::new(Vec::new()));
     let queue = jobs.clone();
@@ -60,6 +62,7 @@ fn only_helpers_fault_memory_in_and_release_it() {
 }
 
 #[test]
+#[cfg_attr(miri, ignore = "too slow for Miri")]
 fn lent_bytes_survive_any_growing_and_shrinking() {
     let pool = BufferPool::poisoned();
     let mut rng = fastrand::Rng::with_seed(1);
@@ -81,7 +84,28 @@ fn lent_bytes_survive_any_growing_and_shrinking() {
     }
 }
 
+/// Miri reports it if two threads have the same block at once, or if a region is unmapped too early.
 #[test]
+fn helpers_and_owners_of_buffers_share_no_block() {
+    let (jobs, queue) = mpsc::channel::<Job>();
+    let helper = thread::spawn(move || queue.into_iter().for_each(|job| job()));
+    let for_pool = jobs.clone();
+    let pool = BufferPool::new(move |job| for_pool.send(job).unwrap());
+    let mut rng = fastrand::Rng::with_seed(1);
+    for fill in 1..=100 {
+        let mut buffer = pool.take(rng.usize(..60_000));
+        let content = vec![fill; buffer.capacity()];
+        buffer.extend(&content);
+        let bytes = buffer.freeze();
+        jobs.send(Box::new(move || assert!(bytes == content))).unwrap();
+        pool.set_limit(rng.usize(..MIB));
+    }
+    drop((pool, jobs));
+    helper.join().unwrap();
+}
+
+#[test]
+#[cfg_attr(miri, ignore = "too slow for Miri")]
 fn a_steady_load_of_any_sizes_maps_nothing() {
     let pool = BufferPool::new(|job| job());
     let mut rng = fastrand::Rng::with_seed(1);
@@ -100,6 +124,7 @@ fn a_steady_load_of_any_sizes_maps_nothing() {
 }
 
 #[test]
+#[cfg_attr(miri, ignore = "Miri lacks NUMA policies")]
 fn a_pool_prefers_the_numa_node_of_its_cpu() {
     let allowed = sched_getaffinity(None).unwrap();
     let cpu = (0..CpuSet::MAX_CPU).rfind(|cpu| allowed.is_set(*cpu)).unwrap();
