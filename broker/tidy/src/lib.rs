@@ -99,7 +99,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/tidy", "tidy", &[]),
     ("protocol/test-vectors", "test-vectors", &["protocol"]),
     ("broker/conformance", "conformance", &[]),
-    ("broker/test-broker", "test-broker", &["protocol", "storage", "client", "test-support"]),
+    ("broker/test-broker", "test-broker", &["protocol", "client", "test-support"]),
     ("broker/test-support", "test-support", &["protocol"]),
     // Not `client`: the load must not depend on the client that is developed with the broker.
     ("bench-harness", "bench-harness", &["protocol", "security", "tuning"]),
@@ -131,7 +131,6 @@ const PRINTERS: &[&str] = &[
     "broker/test-support/src/prerequisites.rs",
     "bench-harness/",
     "/tests/",
-    "/benches/",
 ];
 
 /// Words banned in crates that must not do I/O or read the clock: directory, words.
@@ -165,14 +164,6 @@ const ON_CORES: &[&str] = &[
     "broker/server",
     "broker/settings",
     "broker/tiering",
-];
-
-/// A crate's directory, and files in it that may use each other in a cycle.
-const ALLOWED_CYCLES: &[(&str, &[&str])] = &[
-    // An operation in flight keeps its file open, and the file submits operations.
-    ("broker/reactor", &["ring/driver", "ring/file", "ring/transfer"]),
-    // The world owns the network and the processes, which schedule events in it.
-    ("broker/simulator", &["world", "network", "process", "connection"]),
 ];
 
 /// The types whose cells other modules can still write: package, type, count. Never add or raise a row.
