@@ -75,7 +75,7 @@ pub(crate) struct Args {
     #[arg(long)]
     verify: bool,
     /// How long the broker may be unreachable before the run is aborted
-    #[arg(long, alias = "patience", value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
     outage_timeout: Option<f64>,
     /// Process IDs of the brokers on this host, to record their CPU and memory usage
     #[arg(long, value_name = "N,...", value_delimiter = ',')]

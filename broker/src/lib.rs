@@ -1,16 +1,12 @@
 //! The binary as a library: the command tree, the process around the cores, and the offline commands.
 
 mod commands;
-mod compat;
 mod control;
 mod offline;
 mod process;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-
-pub use compat::*;
-pub use server::simulated;
 
 /// The entry point of the binary.
 pub fn main() -> ExitCode {
@@ -20,7 +16,6 @@ pub fn main() -> ExitCode {
 }
 
 /// Runs a command line, program name first, in this process. Used by tests that count allocations.
-#[doc(hidden)]
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     commands::run(arguments)
 }

@@ -9,7 +9,6 @@
 //! 12 flexible, diverging epochs; 13 topic ids (KIP-516); 15 replica state (KIP-903); 16 leader endpoints
 //! (KIP-951); 17 directory ids; 18 the follower's high watermark (KIP-1166).
 
-#[doc(hidden)]
 pub mod pipelining;
 mod request;
 mod response;
@@ -27,8 +26,6 @@ pub use response_view::{
 };
 
 use std::ops::RangeInclusive;
-
-pub use crate::compat::fetch::*;
 
 pub const VERSIONS: RangeInclusive<i16> = 4..=18;
 

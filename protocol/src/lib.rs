@@ -7,13 +7,11 @@
 
 pub mod api_key;
 pub mod backoff;
-mod compat;
 pub mod crc32c;
 pub mod error_code;
 pub mod fetch;
 pub mod frame;
 pub mod leader_hint;
-#[doc(hidden)]
 pub mod node;
 pub mod partitioner;
 pub mod produce;

@@ -13,8 +13,6 @@ pub use response::{ProducePartitionResponse, ProduceResponseWriter, RecordErrorR
 
 use std::ops::RangeInclusive;
 
-pub use crate::compat::produce::*;
-
 pub const VERSIONS: RangeInclusive<i16> = 3..=13;
 
 const LOG_START_OFFSET_FROM: i16 = 5;

@@ -37,5 +37,3 @@ pub mod outline;
 pub mod produced;
 pub mod record;
 mod skim;
-
-pub use crate::compat::records::*;

@@ -88,7 +88,7 @@ pub(crate) struct Start {
     /// The jar whose file name has the target's version, so that an overridden jar directory is labeled
     /// correctly.
     pub(crate) version_jar: Option<String>,
-    #[serde(default = "seconds_60", alias = "ready_patience_s")]
+    #[serde(default = "seconds_60")]
     pub(crate) ready_timeout_s: f64,
 }
 
@@ -96,7 +96,6 @@ pub(crate) struct Start {
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Stop {
     /// The time from SIGTERM until the broker is killed.
-    #[serde(alias = "patience_s")]
     pub(crate) timeout_s: f64,
 }
 
@@ -291,7 +290,7 @@ mod tests {
             ),
             ("name = \"x\"\nfsync = \"os\"\n[[file]]\npath = \"../x\"\ntext = \"\"\n", "below"),
             ("name = \"x\"\nfsync = \"os\"\n[[file]]\npath = \"/x\"\ntext = \"\"\n", "below"),
-            ("name = \"x\"\nfsync = \"os\"\n[stop]\npatience_s = -1.0\n", "seconds"),
+            ("name = \"x\"\nfsync = \"os\"\n[stop]\ntimeout_s = -1.0\n", "seconds"),
             ("name = \"x\"\nfsync = \"os\"\n[limits]\ncpus = \"3-1\"\n", "cpus"),
         ] {
             let why = TargetFile::parse("x.toml", text).unwrap_err();

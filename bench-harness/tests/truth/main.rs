@@ -344,7 +344,7 @@ fn a_broker_that_dies_leaves_an_incomplete_result() {
     let workload =
         "duration_s = 60\nwarm_up_s = 0.2\n[topics]\n[records]\nbytes = 100\n[produce]\nrate = 1000\n";
     let started = Instant::now();
-    let run = run("death", &broker.address.to_string(), workload, &["--patience", "1s"]);
+    let run = run("death", &broker.address.to_string(), workload, &["--outage-timeout", "1s"]);
     assert!(started.elapsed() < Duration::from_secs(20), "it gave up after {:?}", started.elapsed());
     assert_eq!(run.outcome(), "incomplete");
     assert_eq!(run.output.status.code(), Some(1));

@@ -4,7 +4,7 @@
 use core::net::IpAddr;
 use std::time::Instant;
 
-use cluster::access::{Acls, Authorizer, Operation, Principal, RequestIdentity, Resource};
+use cluster::access::{Acls, Authorizer, ClientIdentity, Operation, Principal, Resource, UserGroups};
 use protocol::ids::Uuid;
 use protocol::messages::AccessControlEntryRecord;
 
@@ -69,8 +69,8 @@ fn main() {
             let authorizer = Authorizer { allow_everyone_if_no_acl_found, ..Authorizer::default() };
             for (wanted_operation, allowed) in [(Operation::Read, QUERIES), (Operation::Write, 0)] {
                 let is_allowed = |(principal, topic, address): &&(Principal, String, IpAddr)| {
-                    let caller = RequestIdentity { principal, address: *address };
-                    authorizer.decide(&acls, caller, wanted_operation, Resource::topic(topic)).allows()
+                    let caller = ClientIdentity { principal, groups: &UserGroups::None, address: *address };
+                    authorizer.authorize(&acls, caller, wanted_operation, Resource::topic(topic)).allows()
                 };
                 let round = |_| {
                     let started = Instant::now();

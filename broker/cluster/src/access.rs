@@ -14,9 +14,8 @@ mod principal;
 mod rules;
 mod user_groups;
 
-pub use crate::compat::access::*;
 pub use acls::{Acls, ClientIdentity};
-pub use authorizer::{Authorizer, RequestIdentity, Rule};
+pub use authorizer::{Authorizer, Rule};
 pub use certificate_names::CertificateNames;
 pub use codes::{
     ANY, CLUSTER_NAME, MATCH, Operation, PatternType, PermissionType, Resource, ResourceType, WILDCARD,

@@ -14,7 +14,6 @@ use crate::machine::{Decision, Uptime};
 use crate::metadata::{Broker, Image, MetadataRecord, NO_LEADER, Partition, ResourceKind};
 
 mod batch;
-#[doc(hidden)]
 pub mod load;
 pub mod plan;
 #[cfg(test)]

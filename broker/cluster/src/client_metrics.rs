@@ -11,7 +11,6 @@ use protocol::ids::Uuid;
 pub use settings::client_metrics::{CLIENT_METRICS_SETTINGS, find};
 use settings::client_metrics::{INTERVAL_MS, MATCH, METRICS};
 
-pub use crate::compat::client_metrics::*;
 use crate::groups::subscription::TopicPattern as Pattern;
 use crate::metadata::Overrides;
 use crate::setting::{InvalidValue, Value};

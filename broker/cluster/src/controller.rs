@@ -56,7 +56,6 @@ use protocol::messages::{
     PartitionChangeRecord, PartitionRecord, UpdateFeaturesResponse,
 };
 
-pub use crate::compat::controller::*;
 use crate::machine::Decision;
 use crate::metadata::topics::NO_LEADER_CHANGE;
 use crate::metadata::{ApplyError, Image, MetadataRecord, Overrides, Partition, Topic};
@@ -70,7 +69,6 @@ pub use create_delegation_token::CreateDelegationToken;
 pub use create_partitions::CreatePartitions;
 pub use create_topics::CreateTopics;
 pub use delete_topics::DeleteTopics;
-#[doc(hidden)]
 pub use demote_broker::Sanctioned;
 use dir_placement::DirPlacement;
 pub use fence_broker::BrokerEpoch;

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use protocol::ids::Uuid;
 
-pub use crate::compat::data_dirs::*;
 use crate::metadata::topics::directory;
 use crate::metadata::{Image, Partition};
 

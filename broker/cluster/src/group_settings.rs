@@ -5,7 +5,6 @@ pub use settings::group_settings::{
     GROUP_SETTINGS, GroupSetting, bounds, check, check_default, find, unsupported_value_error,
 };
 
-pub use crate::compat::group_settings::*;
 use crate::metadata::features::{DEAD_LETTERS_SINCE, SHARE_VERSION, STREAMS_VERSION};
 use crate::metadata::{Image, Layers, Overrides};
 use crate::setting::{InvalidValue, reset_duration_ms};
@@ -27,7 +26,6 @@ pub struct GroupDefaults {
 
 /// The effective configs of a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ShareGroupConfig {
     pub session_timeout_ms: i32,
     pub heartbeat_interval_ms: i32,
@@ -58,7 +56,6 @@ pub enum OffsetReset {
 
 /// Where a share group sends the records that it could not process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DeadLetterQueue {
     pub topic: String,
     /// Whether a dead letter carries the content of its record.
@@ -67,7 +64,6 @@ pub struct DeadLetterQueue {
 
 /// The effective configs of a streams group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StreamsGroupConfig {
     pub session_timeout_ms: i32,
     pub heartbeat_interval_ms: i32,

@@ -48,7 +48,6 @@ use protocol::messages::{
 use protocol::primitives::EncodeError;
 
 use crate::access::UserGroups;
-pub use crate::compat::groups::*;
 use crate::machine::{KeyValue, Machine, Moment, ProducerEpoch, Uptime, Write};
 use crate::metadata::Image;
 pub use command::{
@@ -377,7 +376,6 @@ impl GroupCoordinator {
     }
 
     /// The groups that have committed offsets.
-    #[doc(hidden)]
     pub fn activity(&self) -> impl Iterator<Item = GroupActivity<'_>> {
         self.groups.iter().filter_map(|(group, it)| {
             let last_commit_ms = it.offsets.iter().map(|(_, offset)| offset.commit_timestamp()).max()?;
@@ -394,7 +392,6 @@ impl GroupCoordinator {
         self.groups.keys().flat_map(|group| self.committed_by(group))
     }
 
-    #[doc(hidden)]
     pub fn committed_by(&self, id: &str) -> impl Iterator<Item = CommittedOffset<'_>> {
         self.groups.get_key_value(id).into_iter().flat_map(|(group, it)| {
             it.offsets.iter().map(move |(topic, offset)| CommittedOffset {
@@ -407,7 +404,6 @@ impl GroupCoordinator {
     }
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct GroupActivity<'a> {
     pub group: &'a str,

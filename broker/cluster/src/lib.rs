@@ -23,14 +23,11 @@
 pub mod access;
 pub mod balance;
 pub mod client_metrics;
-#[doc(hidden)]
 pub mod cluster_id;
-mod compat;
 pub mod controller;
 pub mod data_dirs;
 pub mod group_settings;
 pub mod groups;
-#[doc(hidden)]
 pub mod health;
 pub mod machine;
 pub mod metadata;

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use protocol::primitives::EncodeError;
 
-pub use crate::compat::machine::*;
 use crate::metadata::Image;
 
 /// Milliseconds since the Unix epoch. Always passed in, because this crate reads no clock.

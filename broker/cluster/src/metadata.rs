@@ -19,7 +19,6 @@ use protocol::messages::{
     ConfigRecord, FeatureLevelRecord, ProducerIdsRecord, RegisterBrokerRecord, RegisterControllerRecord,
 };
 
-pub use crate::compat::metadata::*;
 pub use crate::topic_settings::{CompressionType, TimestampType, TopicConfig};
 pub use brokers::{Broker, Endpoint, SecurityProtocol};
 pub use configs::{Configs, DescribedConfig, Layers, Overrides, ResourceKind, Source};

@@ -165,7 +165,6 @@ impl Quorum {
     /// Gives up on the leader of `epoch` before any timeout. If that is this node, it resigns. A follower asks
     /// for pre-votes, which the voters that still hear from the leader reject. Call it between steps, and
     /// give [`Input::Tick`] next.
-    #[doc(hidden)]
     pub fn give_up_leader(&mut self, now: Now, epoch: i32) {
         assert!(self.write.is_none(), "the result of a write is the next input");
         self.now = now;

@@ -7,12 +7,9 @@
 
 use protocol::error_code::ErrorCode;
 
-pub use crate::compat::replication::*;
 use crate::metadata::Partition;
 
-#[doc(hidden)]
 pub mod history;
-#[doc(hidden)]
 pub(crate) mod racks;
 pub mod timing;
 
@@ -85,7 +82,6 @@ pub struct FollowerFetch {
 }
 
 /// How far a follower is behind its leader.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FollowerLag {
     pub records: u64,
@@ -211,7 +207,6 @@ impl Leadership {
 
     /// Each follower's lag, if it is known. One that has not fetched in this leader epoch lacks at least the
     /// records of the epoch.
-    #[doc(hidden)]
     pub fn lags(&self, leader_end: i64, now_ms: i64) -> impl Iterator<Item = (i32, FollowerLag)> {
         self.followers.iter().filter_map(move |it| {
             let has_fetched = it.end_offset >= 0;
@@ -264,14 +259,10 @@ impl Leadership {
     }
 
     /// Records a follower's fetch. Returns false if the broker is not a follower of this partition.
-    pub fn fetched(&mut self, fetched: FollowerFetch, leader_end: i64, now_ms: i64) -> bool {
-        self.fetched_ahead(fetched, fetched.offset, leader_end, now_ms)
-    }
-
-    /// Like [`Self::fetched`], for a follower that has been sent the records below `sent_offset`. All that
-    /// is in flight counts as one fetch: under load, it would otherwise never count as caught up.
-    #[doc(hidden)]
-    pub fn fetched_ahead(
+    ///
+    /// It has been sent the records below `sent_offset`. All that is in flight counts as one fetch: under load,
+    /// it would otherwise never count as caught up.
+    pub fn fetched(
         &mut self,
         fetched: FollowerFetch,
         sent_offset: i64,
@@ -373,19 +364,16 @@ impl Leadership {
 
     /// Whether a follower lags although it may have reached the high watermark, because that stands still below
     /// min.insync.replicas.
-    #[doc(hidden)]
     pub fn has_backlog(&self, replica_id: i32, limits: Limits, now_ms: i64) -> bool {
         !self.has_min_isr(limits) && self.follower(replica_id).is_some_and(|it| !it.is_close(limits, now_ms))
     }
 
     /// Whether every replica that may be elected has all records below `offset`.
-    #[doc(hidden)]
     pub fn has_isr_reached(&self, offset: i64) -> bool {
         self.followers.iter().all(|it| it.end_offset >= offset || !self.is_in_maximal_isr(it.id))
     }
 
     /// Whether a follower has fetched in this leader epoch.
-    #[doc(hidden)]
     pub fn has_fetched(&self, replica_id: i32) -> bool {
         self.follower(replica_id).is_some_and(|it| it.end_offset >= 0)
     }

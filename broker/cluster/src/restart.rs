@@ -115,7 +115,6 @@ impl QuorumObservation {
     }
 
     /// The voters that have not fetched since the observation began.
-    #[doc(hidden)]
     pub fn silent_voters(&self) -> Vec<i32> {
         self.voters.iter().copied().filter(|id| !self.running.contains(id)).collect()
     }

@@ -49,7 +49,6 @@ pub struct SharePartition {
 
 /// Counts of offsets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Tally {
     pub deliveries: u64,
     pub redeliveries: u64,

@@ -44,14 +44,12 @@ pub struct ShareStates {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ShareStateSettings {
     /// share.coordinator.snapshot.update.records.per.snapshot
     pub updates_per_snapshot: usize,
 }
 
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Command {
     Operate(Ticket, ShareKey, Operation),
     /// Writes one batch of snapshots, from the given key or else from the first.

@@ -25,7 +25,6 @@ use std::sync::Arc;
 use protocol::error_code::ErrorCode;
 use protocol::primitives::{DecodeError, EncodeError};
 
-pub use crate::compat::transactions::*;
 use crate::machine::{
     Barriers, Change, Decision, KeyValue, Machine, Moment, ProducerEpoch, Ticket, Uptime, Write,
 };

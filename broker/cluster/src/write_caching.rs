@@ -10,7 +10,6 @@ pub const AGE_MS_MAX: i64 = 100;
 pub const BYTES_MAX: usize = 256 << 10;
 /// More than [`BYTES_MAX`] holds without compression. A log skips this many offsets after a loss, so no later
 /// version may lower it.
-#[doc(hidden)]
 pub const RECORDS_MAX: i32 = 1 << 15;
 
 /// Brokers act on the records of these topics in ways that cannot be undone.

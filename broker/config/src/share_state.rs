@@ -20,10 +20,9 @@ pub struct ShareStateConfig {
 
 impl ShareStateConfig {
     pub(crate) fn of(values: &Values) -> Self {
-        let mut settings = ShareStateSettings::default();
-        settings.updates_per_snapshot = values.get(SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT);
+        let updates_per_snapshot = values.get(SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT);
         Self {
-            settings,
+            settings: ShareStateSettings { updates_per_snapshot },
             topic: topic(
                 values,
                 replication_factor(values, SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),

@@ -9,7 +9,6 @@ use crate::host::host;
 pub const BUDGET_NS: u64 = 200_000;
 
 /// How long a round of the event loop may serve clients. Shorter rounds would make smaller batches.
-#[doc(hidden)]
 pub const ROUND_NS: u64 = 2_000_000;
 
 /// Whether the running task should yield. Reads the clock.

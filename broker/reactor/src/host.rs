@@ -17,14 +17,12 @@ use crate::plan::{Hardware, Kind, Layout};
 pub type Job = Box<dyn FnOnce() + Send>;
 
 /// A [`Job`] that keeps its allocation, so that it can be sent back and used again.
-#[doc(hidden)]
 pub trait Message: Send {
     fn deliver(self: Box<Self>);
 }
 
 /// The helper threads that run a job. Each kind of work has its own, so that it never waits behind another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Pool {
     /// Blocking or long work. Only these threads have a low priority: a tenth of a CPU that a core wants.
     Worker,
@@ -41,13 +39,10 @@ pub enum Pool {
     /// [`Pool::Bulk`] ahead of the jobs that wait.
     UrgentBulk,
     /// [`Pool::Worker`] at the cores' priority, for work that has fallen behind.
-    #[doc(hidden)]
     PromptWorker,
     /// A step of a client's authentication that may block.
-    #[doc(hidden)]
     Login,
     /// Mapping the memory of a buffer.
-    #[doc(hidden)]
     Pager,
 }
 
@@ -77,10 +72,6 @@ impl Stream {
 }
 
 /// One core's interface to the runtime. Each core thread sets its own once, at startup.
-///
-/// [`Host::yield_as`] and [`Host::offload_to`] default to the deprecated methods, so that an implementation
-/// of only those keeps its behavior.
-#[allow(deprecated, reason = "the default methods serve older implementations")]
 pub trait Host {
     /// This core's index, from 0 to `cores() - 1`.
     fn core(&self) -> usize;
@@ -108,21 +99,13 @@ pub trait Host {
     }
     /// Lets other work run. On a busy core the task continues within the share of `class`, towards which its
     /// time counts until it next waits. Work that a client waits for yields as `Append` or `Read`.
-    fn yield_as(&self, class: Class) -> LocalFuture<'static, ()> {
-        match class {
-            Class::Append => self.yield_now(),
-            Class::Read => self.yield_as_read(),
-            Class::Background => self.breathe(),
-        }
-    }
+    fn yield_as(&self, class: Class) -> LocalFuture<'static, ()>;
     /// Like yielding as `Append`, but in a queue of its own, so that no other task waits behind all clients.
-    #[doc(hidden)]
     fn yield_as_client(&self) -> LocalFuture<'static, ()> {
         self.yield_as(Class::Append)
     }
     /// Whether the tasks or messages before this one have kept the event loop from new events for
     /// [`crate::budget::ROUND_NS`]. Reads no clock.
-    #[doc(hidden)]
     fn is_round_spent(&self) -> bool {
         false
     }
@@ -130,24 +113,13 @@ pub trait Host {
     /// if the target core was asleep.
     fn send(&self, core: usize, job: Job) -> bool;
     /// Like [`Host::send`], and in order with its jobs.
-    #[doc(hidden)]
     fn send_message(&self, core: usize, message: Box<dyn Message>) -> bool {
         self.send(core, Box::new(move || message.deliver()))
     }
 
     /// Runs a job on a helper thread, even if the future is dropped. Resolves to the job's CPU time in
     /// nanoseconds, or to 0 if that is unknown.
-    fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64> {
-        match pool {
-            Pool::Worker | Pool::PromptWorker | Pool::Login => untimed(self.offload(job)),
-            Pool::Handshake => untimed(self.offload_promptly(job)),
-            Pool::UrgentHandshake => untimed(self.offload_urgently(job)),
-            Pool::Lookup => untimed(self.offload_lookup(job)),
-            Pool::Validator => untimed(self.offload_validation(job)),
-            Pool::Bulk => self.offload_bulk(job, false),
-            Pool::UrgentBulk | Pool::Pager => self.offload_bulk(job, true),
-        }
-    }
+    fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64>;
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>>;
     /// Like [`Host::listen`], but only reserves the port: connections are refused until [`Listener::listen`].
     fn bind(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
@@ -161,11 +133,8 @@ pub trait Host {
     /// The maximum number of connections, across all cores, that leaves enough descriptors for files. It
     /// changes as files are opened and closed.
     fn connections_max(&self) -> usize;
-    /// This core's pool. The default reuses nothing.
-    #[doc(hidden)]
-    fn buffers(&self) -> Rc<BufferPool> {
-        Rc::new(BufferPool::new(drop))
-    }
+    /// This core's pool.
+    fn buffers(&self) -> Rc<BufferPool>;
     /// The data directories, in configured order.
     fn disks(&self) -> Vec<Rc<dyn Disk>>;
     /// The current queue lengths of this core and its disks.
@@ -178,46 +147,6 @@ pub trait Host {
     fn exit(&self, status: i32) -> ! {
         std::process::exit(status)
     }
-
-    #[deprecated(note = "use `yield_as(Class::Background)`")]
-    fn breathe(&self) -> LocalFuture<'static, ()>;
-    #[deprecated(note = "use `yield_as(Class::Append)`")]
-    fn yield_now(&self) -> LocalFuture<'static, ()> {
-        self.breathe()
-    }
-    #[deprecated(note = "use `yield_as(Class::Read)`")]
-    fn yield_as_read(&self) -> LocalFuture<'static, ()> {
-        self.yield_now()
-    }
-    #[deprecated(note = "use `offload_to(Pool::Worker, ..)`")]
-    fn offload(&self, work: Job) -> LocalFuture<'static, ()>;
-    #[deprecated(note = "use `offload_to(Pool::Handshake, ..)`")]
-    fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.offload(work)
-    }
-    #[deprecated(note = "use `offload_to(Pool::UrgentHandshake, ..)`")]
-    fn offload_urgently(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.offload_promptly(work)
-    }
-    #[deprecated(note = "use `offload_to(Pool::Lookup, ..)`")]
-    fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.offload(work)
-    }
-    #[deprecated(note = "use `offload_to(Pool::Validator, ..)`")]
-    fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.offload(work)
-    }
-    #[deprecated(note = "use `offload_to(Pool::Bulk, ..)`")]
-    fn offload_bulk(&self, work: Job, _is_urgent: bool) -> LocalFuture<'static, u64> {
-        untimed(self.offload(work))
-    }
-}
-
-fn untimed(running: LocalFuture<'static, ()>) -> LocalFuture<'static, u64> {
-    Box::pin(async move {
-        running.await;
-        0
-    })
 }
 
 /// A snapshot of a core's queue lengths.
@@ -249,13 +178,11 @@ pub trait Conn {
     /// stream. Cancel safe: dropping the future loses no data.
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>>;
     /// [`Conn::read`] without an allocation. The default suits reads whose wakeup outlasts their future.
-    #[doc(hidden)]
     fn poll_read(&self, context: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
         self.read(into).as_mut().poll(context)
     }
 
     /// Like [`Conn::read`], for the rest of a message whose start that has returned.
-    #[doc(hidden)]
     fn read_into<'a>(&'a self, into: &'a mut [u8]) -> LocalFuture<'a, io::Result<usize>> {
         Box::pin(async move {
             let mut received = BytesMut::with_capacity(into.len());
@@ -284,7 +211,6 @@ pub trait Conn {
     }
 
     /// [`Conn::would_batch`] for any small write.
-    #[doc(hidden)]
     fn is_batching(&self) -> bool {
         false
     }
@@ -317,7 +243,6 @@ pub fn host() -> Rc<dyn Host> {
 }
 
 /// This core's last reading of [`Host::now_ns`], which is no older than the running poll or message.
-#[doc(hidden)]
 #[inline]
 pub fn recent_ns() -> u64 {
     match RECENT_NS.get() {

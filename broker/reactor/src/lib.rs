@@ -9,12 +9,10 @@
 mod affinity;
 mod blocking;
 pub mod budget;
-#[doc(hidden)]
 pub mod buffers;
 mod busy;
 mod bytes_pool;
 mod clock;
-mod compat;
 mod core_context;
 mod dir_ops;
 mod discards;
@@ -41,10 +39,8 @@ pub mod topology;
 
 pub use affinity::Affinity;
 pub use bytes_pool::BytesPool;
-pub use compat::root::*;
 pub use host::{Conn, Host, Job, Listener, Load, Message, Pool, Socket, Stream, host, recent_ns};
 pub use limits::Memlock;
-#[doc(hidden)]
 pub use mimalloc::MiMalloc as Allocator;
 pub use plan::Hardware;
 pub use plan::Layout;

@@ -9,7 +9,6 @@ use crate::sys;
 
 /// How a network card delays the interrupt for a received packet, as `ethtool -c` shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Coalescing {
     pub rx_us: u32,
     /// Whether the driver raises the delay with the load.

@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex};
 use storage::disk::LocalFuture;
 
 use crate::buffers::{Buffer, fault_in};
-pub use crate::compat::offload::*;
 use crate::host::{Job, Pool, host};
 
 /// Faulting in less costs a core about as much as asking a helper.
@@ -17,7 +16,6 @@ pub async fn offload_to<T: Send + 'static>(pool: Pool, work: impl FnOnce() -> T 
 }
 
 /// Like [`offload_to`], but also returns the work's CPU time in nanoseconds.
-#[doc(hidden)]
 pub async fn offload_timed<T: Send + 'static>(
     pool: Pool,
     work: impl FnOnce() -> T + Send + 'static,
@@ -26,7 +24,6 @@ pub async fn offload_timed<T: Send + 'static>(
 }
 
 /// A buffer from this core's pool. If demand has outrun the pool, a helper thread faults it in.
-#[doc(hidden)]
 pub async fn resident_buffer(bytes: usize) -> Buffer {
     let (mut buffer, is_resident) = host().buffers().lend(bytes);
     if is_resident || bytes < FAULTED_BYTES_MIN {

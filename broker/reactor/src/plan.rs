@@ -30,7 +30,6 @@ impl Plan {
 
 /// Further settings of a runtime, which depend on what the host offers.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// The result of [`crate::runtime::plan_affinity`].
     pub affinity: Affinity,
@@ -39,10 +38,6 @@ pub struct Options {
 }
 
 impl Options {
-    pub fn new(affinity: Affinity) -> Self {
-        Self { affinity, napi_busy_poll_us: Vec::new() }
-    }
-
     pub(crate) fn napi_us(&self, core: usize) -> Option<u32> {
         self.napi_busy_poll_us.get(core).copied().filter(|micros| *micros > 0)
     }
@@ -120,7 +115,6 @@ pub(crate) struct DataDir {
 
 /// The facts about the machine by which the cores divide their work. The default knows nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Hardware {
     /// The memory that the process may use.
     pub memory_bytes: u64,

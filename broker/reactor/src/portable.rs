@@ -161,8 +161,6 @@ impl PortableHost {
 }
 
 impl Host for PortableHost {
-    crate::forward_deprecated_host_methods!();
-
     fn core(&self) -> usize {
         self.ctx.core
     }

@@ -8,7 +8,6 @@ use std::io;
 
 use io_uring::{IoUring, Probe, opcode};
 
-pub use crate::compat::probe::*;
 use crate::limits::{Memlock, raise_memlock};
 use crate::ring;
 

@@ -215,8 +215,6 @@ impl RingHost {
 const QUEUE: &str = "task queues live as long as the executor";
 
 impl Host for RingHost {
-    crate::forward_deprecated_host_methods!();
-
     fn core(&self) -> usize {
         self.ctx.core
     }

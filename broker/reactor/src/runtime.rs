@@ -19,9 +19,7 @@ pub use self::cpus::{AllowedCpus, allowed_cpus};
 pub use self::dirs::{DirInfo, DirectIo, WriteCache};
 pub use self::environment::Environment;
 pub use self::memory::Memory;
-#[doc(hidden)]
 pub use self::memory::{host_bytes, resident_bytes, spare_bytes, usable_bytes};
-#[doc(hidden)]
 pub use self::pinning::{Pinning, isolation_warning};
 use crate::affinity::{self, Affinity};
 use crate::core_context::{CoreContext, Shared};
@@ -101,16 +99,11 @@ impl Handle {
 /// Starts a runtime. `main` runs on every core once all cores are up.
 pub fn start(plan: Plan, main: Main) -> io::Result<Runtime> {
     let host = inspect_host(&plan)?;
-    start_inspected(plan, host, main)
-}
-
-/// Like [`start`], with the result of an earlier [`inspect_host`] for the same cores.
-pub fn start_inspected(plan: Plan, host: Environment, main: Main) -> io::Result<Runtime> {
-    let options = Options::new(plan_affinity(&plan, &host, &[])?);
+    let options = Options { affinity: plan_affinity(&plan, &host, &[])?, ..Options::default() };
     start_with(plan, host, options, main)
 }
 
-/// Like [`start_inspected`], with options.
+/// Like [`start`], with options and the result of an earlier [`inspect_host`] for the same cores.
 pub fn start_with(plan: Plan, host: Environment, mut options: Options, main: Main) -> io::Result<Runtime> {
     let mut environment = inspect_dirs(&plan, host)?;
     let auto = plan.kind == Kind::Auto && environment.kind == Kind::Ring;

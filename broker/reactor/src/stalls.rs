@@ -12,7 +12,6 @@ pub(crate) use detector::StallDetector;
 pub const STALL_NS: u64 = 500_000;
 /// A core that waits for a disk sleeps no longer than this, so it reports any longer pause, which would
 /// otherwise look like a slow disk. The report lacks at most this much of the pause's start.
-#[doc(hidden)]
 pub const UNSEEN_PAUSE_NS: u64 = 5_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

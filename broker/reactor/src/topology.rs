@@ -14,7 +14,6 @@ pub use self::interrupts::Irq;
 
 /// What cannot be read is empty. The rules treat an unknown CPU as an ordinary one without siblings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Topology {
     /// The online CPUs, ascending.
     pub cpus: Vec<Cpu>,
@@ -25,7 +24,6 @@ pub struct Topology {
 
 /// One hardware thread.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Cpu {
     pub id: usize,
     /// The hardware threads of the same physical core, including this one. Empty if unknown.
@@ -40,7 +38,6 @@ pub struct Cpu {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NumaNode {
     pub id: usize,
     pub cpus: Vec<usize>,
@@ -61,7 +58,6 @@ impl Topology {
     }
 
     /// Omits the interrupts, of which a server has thousands.
-    #[doc(hidden)]
     pub fn read_cpus(root: &Path) -> Self {
         let list = |file: &str| read_cpu_list(&root.join(CPUS).join(file));
         let (online, isolated, tickless) = (list("online"), list("isolated"), list("nohz_full"));

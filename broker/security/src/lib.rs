@@ -7,7 +7,6 @@ pub mod client_properties;
 pub mod client_settings;
 pub mod jaas;
 pub mod java_options;
-#[doc(hidden)]
 pub mod parsers;
 pub mod sasl;
 mod secret;

@@ -147,10 +147,10 @@ impl Coordinators {
         producer_ids: Rc<ProducerIds>,
     ) -> Self {
         Self {
-            groups: CoordinatorSet::new(CoordinatorSettings::new(
-                context.config.groups.clone(),
-                context.config.group_defaults.clone(),
-            )),
+            groups: CoordinatorSet::new(CoordinatorSettings {
+                groups: context.config.groups.clone(),
+                defaults: context.config.group_defaults.clone(),
+            }),
             transactions: CoordinatorSet::new(context.config.transactions),
             shares: CoordinatorSet::new(context.config.share_state.settings),
             share_state: Rc::new(ShareStateClient::new(

@@ -12,7 +12,6 @@
 pub mod broker_settings;
 pub mod choices;
 pub mod client_metrics;
-mod compat;
 pub mod group_settings;
 pub mod keys;
 pub mod layers;

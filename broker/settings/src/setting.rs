@@ -8,8 +8,6 @@ use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-pub use crate::compat::setting::*;
-
 /// A row of a settings table.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
@@ -266,7 +264,6 @@ fn is_offset_reset(text: &str) -> bool {
 }
 
 /// Parses `by_duration:PnDTnHnMn.nS`, with at least one part. The result saturates.
-#[doc(hidden)]
 pub fn reset_duration_ms(text: &str) -> Option<i64> {
     let text = text.strip_prefix("by_duration:")?.strip_prefix(['P', 'p'])?;
     let (mut days, mut time) = text.split_once(['T', 't']).unwrap_or((text, ""));

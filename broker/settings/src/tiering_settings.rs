@@ -13,7 +13,6 @@ const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// A topic's effective tiering configs. A value that stands for another config is replaced by that config's
 /// value, and `None` is no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TieringSettings {
     pub is_enabled: bool,
     pub is_copy_disabled: bool,
@@ -54,7 +53,6 @@ pub fn check_defaults(layers: &Layers<'_>) -> Result<(), InvalidValue> {
 }
 
 /// Validates a topic's configs, in Kafka's order and with its messages.
-#[doc(hidden)]
 pub fn check(layers: &Layers<'_>) -> Result<(), InvalidValue> {
     if !is_tiered(layers.own) {
         return Ok(());
@@ -75,7 +73,6 @@ pub fn check(layers: &Layers<'_>) -> Result<(), InvalidValue> {
 }
 
 /// Disabling deletes the remote segments, so it needs explicit consent.
-#[doc(hidden)]
 pub fn check_change(before: &Overrides, after: &Overrides) -> Result<(), InvalidValue> {
     if is_tiered(Some(before)) && !is_tiered(Some(after)) && !is_set(Some(after), DELETE_ON_DISABLE) {
         return Err(InvalidValue(DISABLED_WITHOUT_DELETION.to_owned()));

@@ -4,7 +4,6 @@
 //!
 //! To add a config, add a row to the table. The part after `=>` declares its field in [`TopicConfig`].
 
-pub use crate::compat::topic_settings::*;
 use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::Medium;
 use crate::setting::Kind::{self, Boolean, Double, Int, List, Long, String};
@@ -287,7 +286,6 @@ const INTERNAL_SEGMENT_BYTES: TopicSetting = TopicSetting {
 
 /// The configs of schema validation, for either keys or values.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ValidationSettings {
     pub id: TopicSetting,
     pub payload: TopicSetting,

@@ -256,8 +256,6 @@ impl CoreHost {
 }
 
 impl Host for CoreHost {
-    reactor::forward_deprecated_host_methods!();
-
     fn core(&self) -> usize {
         self.core
     }

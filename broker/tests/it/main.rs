@@ -10,7 +10,6 @@ mod admin_commands;
 mod authentication;
 mod authorization;
 mod cli;
-mod compat;
 mod config_check;
 mod config_explain;
 mod connecting;

@@ -81,7 +81,7 @@ fn file_uses(tree: &Tree, root: &str) -> Uses {
     let mut uses = Uses::new();
     for (path, code) in tree.sources().filter(|(path, _)| path.starts_with(root)) {
         let file = path[root.len()..].trim_end_matches(".rs");
-        if ["lib", "main", "compat"].contains(&file) {
+        if ["lib", "main"].contains(&file) {
             continue;
         }
         if let Some((parent, name)) = file.rsplit_once('/')

@@ -41,7 +41,6 @@ pub struct FetchRequestView<'a> {
     /// The number of partitions in all topics; a partition listed twice counts twice.
     pub partition_count: usize,
     pub forgotten_partition_count: usize,
-    #[doc(hidden)]
     pub pacing: Option<Pacing>,
     topics: FetchTopics<'a>,
     forgotten: ForgottenTopics<'a>,

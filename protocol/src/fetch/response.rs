@@ -163,7 +163,6 @@ impl FetchResponseWriter {
     }
 
     /// Adds a partition whose records the caller keeps. Returns the position in the framing where they belong.
-    #[doc(hidden)]
     pub fn partition_framing(
         &mut self,
         response: &FetchPartitionResponse<'_>,
@@ -271,7 +270,6 @@ impl FetchResponseWriter {
     }
 
     /// Finishes the frame, and returns it without its records. `pipeline` is for a follower that has asked for it.
-    #[doc(hidden)]
     pub fn finish_framing(
         &mut self,
         node_endpoints: &[NodeEndpoint<'_>],

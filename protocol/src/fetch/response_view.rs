@@ -36,7 +36,6 @@ pub struct FetchResponseView<'a> {
     pub records_bytes: usize,
     /// Endpoints of the current leaders of partitions that the responding broker does not lead.
     pub node_endpoints: Vec<NodeEndpoint>,
-    #[doc(hidden)]
     pub pipeline: Option<PipelineStatus>,
     topics: FetchedTopics<'a>,
 }

@@ -75,7 +75,6 @@ impl<'a> ProduceRequestView<'a> {
     }
 
     /// Whether the first batch of any partition is transactional.
-    #[doc(hidden)]
     #[inline]
     pub fn has_transactional_records(&self) -> bool {
         self.has_transactional_records

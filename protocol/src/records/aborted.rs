@@ -5,7 +5,6 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::batch::BatchView;
 use super::control::{ControlRecord, only_record};
-pub use crate::compat::records_aborted::*;
 use crate::messages::fetch_response::AbortedTransaction;
 
 /// The filter for one partition of one Fetch response.

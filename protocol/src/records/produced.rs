@@ -13,7 +13,6 @@ use super::compression::{Codec, DecompressError, Decompressor};
 use super::outline::Outlines;
 use super::record::{Record, RecordError, Records};
 use super::skim::RecordsSummary;
-pub use crate::compat::records_produced::*;
 use crate::error_code::ErrorCode;
 
 /// First version of Produce that may carry zstd.

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read files of the source tree")]
 
 mod batches;
-mod compat;
 mod golden;
 mod hostile;
 mod hot_path;

@@ -16,7 +16,6 @@ pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Why a message cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DecodeError {
     /// The input ends inside a value, or a length exceeds the remaining input.
     Short,
@@ -50,7 +49,6 @@ impl std::error::Error for DecodeError {}
 /// Why a value cannot be encoded in a version. The cause is always a bug here, or a peer that is too old for
 /// the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum EncodeError {
     /// A non-ignorable field is set, but this version lacks it.
     NoSuchField { field: &'static str, version: i16 },

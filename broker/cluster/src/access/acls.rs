@@ -25,7 +25,6 @@ pub struct Acls {
 }
 
 /// Everything about a client that an ACL can name.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct ClientIdentity<'a> {
     pub principal: &'a Principal,

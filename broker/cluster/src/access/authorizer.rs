@@ -1,14 +1,13 @@
 //! Kafka's StandardAuthorizer: decides from the ACLs whether a principal may perform an operation.
 
-use core::net::IpAddr;
 use std::collections::HashSet;
 use std::fmt;
 
 use protocol::ids::Uuid;
 
+use super::Principal;
 use super::acls::{Acls, ClientIdentity};
 use super::codes::{Operation, PatternType, PermissionType, Resource, ResourceType};
-use super::{Principal, UserGroups};
 
 /// The authorizer's static configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -17,13 +16,6 @@ pub struct Authorizer {
     pub super_users: HashSet<Principal>,
     /// allow.everyone.if.no.acl.found
     pub allow_everyone_if_no_acl_found: bool,
-}
-
-/// The principal and client address of a request.
-#[derive(Clone, Copy, Debug)]
-pub struct RequestIdentity<'a> {
-    pub principal: &'a Principal,
-    pub address: IpAddr,
 }
 
 /// The result of an authorization check, and its reason.
@@ -52,18 +44,6 @@ impl Authorizer {
 
     /// Decides whether the caller may perform an operation on a resource. Kafka: one DENY overrides every
     /// ALLOW.
-    pub fn decide(
-        &self,
-        acls: &Acls,
-        caller: RequestIdentity<'_>,
-        operation: Operation,
-        resource: Resource<'_>,
-    ) -> Rule {
-        self.authorize(acls, caller.without_groups(), operation, resource)
-    }
-
-    /// Like [`Self::decide`], for a caller that may be in groups.
-    #[doc(hidden)]
     pub fn authorize(
         &self,
         acls: &Acls,
@@ -90,18 +70,6 @@ impl Authorizer {
 
     /// Whether the caller may perform an operation on any resource of a type, even one that does not exist
     /// yet.
-    pub fn allows_any(
-        &self,
-        acls: &Acls,
-        caller: RequestIdentity<'_>,
-        operation: Operation,
-        kind: ResourceType,
-    ) -> bool {
-        self.authorize_any(acls, caller.without_groups(), operation, kind)
-    }
-
-    /// Like [`Self::allows_any`], for a caller that may be in groups.
-    #[doc(hidden)]
     pub fn authorize_any(
         &self,
         acls: &Acls,
@@ -113,12 +81,6 @@ impl Authorizer {
         // `allow.everyone.if.no.acl.found`.
         let any = Resource { kind, name: "hardcode" };
         self.authorize(acls, caller, operation, any).allows() || acls.allow_any(caller, operation, kind)
-    }
-}
-
-impl<'a> RequestIdentity<'a> {
-    fn without_groups(self) -> ClientIdentity<'a> {
-        ClientIdentity { principal: self.principal, groups: &UserGroups::None, address: self.address }
     }
 }
 

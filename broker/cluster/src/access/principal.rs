@@ -38,7 +38,6 @@ impl Principal {
         *self.kind == *USER
     }
 
-    #[doc(hidden)]
     pub fn is_group(&self) -> bool {
         *self.kind == *GROUP
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::Principal;
 
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum UserGroups {
     #[default]
@@ -16,14 +15,12 @@ pub enum UserGroups {
     Unknown,
 }
 
-#[doc(hidden)]
 #[derive(Debug, PartialEq, Eq)]
 pub struct ListedGroups {
     whole: BTreeSet<Principal>,
     parts: BTreeSet<Principal>,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UserGroupsError {
     TooMany,

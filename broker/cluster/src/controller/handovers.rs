@@ -17,7 +17,6 @@ use crate::metadata::{Image, MetadataRecord, NO_LEADER, Partition, Topic};
 
 impl Controller {
     /// The leaderships that these records take from healthy brokers, by broker.
-    #[doc(hidden)]
     pub fn planned_handovers(&self, records: &[MetadataRecord]) -> BTreeMap<i32, Vec<Handover>> {
         let mut handovers = BTreeMap::<i32, Vec<Handover>>::new();
         for (leader, handover) in records.iter().filter_map(|it| self.planned_handover(it)) {
@@ -45,7 +44,6 @@ impl Controller {
 
     /// The next step of a controlled shutdown: it bars the broker from elections, gives some of its leaderships
     /// to other replicas, or takes it out of some ISRs. The reply is true if another step may follow.
-    #[doc(hidden)]
     pub fn hand_over_some(&self, broker: &BrokerEpoch) -> Decision<MetadataRecord, bool> {
         let id = broker.broker_id;
         if self.check_broker_epoch(id, broker.broker_epoch).is_err() {

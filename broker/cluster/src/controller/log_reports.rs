@@ -72,7 +72,6 @@ impl LogReports {
     }
 
     /// Call whenever the metadata has changed, also on a standby controller.
-    #[doc(hidden)]
     pub fn record_departures(&mut self, image: &Image, now_ms: i64) {
         self.departures.retain(|id, _| image.brokers.contains_key(id));
         image.brokers.values().for_each(|it| self.record_state(it.id, it.is_active(), now_ms));
@@ -88,7 +87,6 @@ impl LogReports {
     }
 
     /// Call when a broker has registered after a clean shutdown.
-    #[doc(hidden)]
     pub fn record_clean_shutdown(&mut self, broker: i32) {
         self.departures.entry(broker).and_modify(|it| it.was_clean = true);
     }

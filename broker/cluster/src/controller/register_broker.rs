@@ -82,7 +82,6 @@ impl Controller {
     }
 
     /// Returns the record that adds features to a running broker's registration, and changes nothing else.
-    #[doc(hidden)]
     pub fn add_broker_features(&self, broker_id: i32, features: &[Feature]) -> Option<MetadataRecord> {
         let mut broker = self.image.brokers.get(&broker_id)?.clone();
         broker.features.extend(features.iter().map(|it| (it.name.to_owned(), (it.min, it.max))));

@@ -42,19 +42,16 @@ pub struct IncomingRequest<Request> {
 /// A request to the groups of one partition. A request for several groups is split into one command per
 /// group.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum CoordinatorCommand {
     Group(Command),
     Share(ShareCommand),
     Streams(StreamsCommand),
     /// Like `Group`, with the groups of the client's user. [`Client`] is released, and cannot gain a field.
-    #[doc(hidden)]
     WithUserGroups(Command, UserGroups),
 }
 
 impl CoordinatorCommand {
     /// Adds the groups of the client's user if the coordinator may need them, to authorize a regex's topics.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_user_groups(self, user_groups: UserGroups) -> Self {
         match self {
@@ -77,7 +74,6 @@ impl CoordinatorCommand {
 
 /// The reply to the command of the same name.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum CoordinatorReply {
     Group(Reply),
     Share(ShareReply),
@@ -208,7 +204,6 @@ pub type TicketReply = crate::machine::TicketReply<Reply>;
 
 /// A command for share groups. The caller has already removed unauthorized topics.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum ShareCommand {
     Heartbeat(IncomingRequest<ShareGroupHeartbeatRequest>),
     Describe(IncomingRequest<String>),
@@ -247,7 +242,6 @@ impl ShareCommand {
 
 /// The reply to the command of the same name.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum ShareReply {
     Heartbeat(ShareGroupHeartbeatResponse),
     Describe(share_group_describe_response::DescribedGroup),
@@ -284,7 +278,6 @@ pub struct StateChangeOutcome {
 
 /// A command for streams groups.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum StreamsCommand {
     Heartbeat(IncomingRequest<Box<StreamsGroupHeartbeatRequest>>),
     Describe(IncomingRequest<String>),
@@ -309,7 +302,6 @@ impl StreamsCommand {
 
 /// The reply to the command of the same name.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum StreamsReply {
     Heartbeat(StreamsHeartbeatReply),
     Describe(streams_group_describe_response::DescribedGroup),

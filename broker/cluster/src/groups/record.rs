@@ -27,7 +27,6 @@ impl<Key, Value> KeyedRecord<Key, Value> {
 
 /// Any record of `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum CoordinatorRecord {
     Group(GroupRecord),
     Share(ShareRecord),
@@ -161,7 +160,6 @@ group_records! {
 
 group_records! {
     /// A record of a share group.
-    #[non_exhaustive]
     Share(ShareRecord):
     Member(ShareGroupMemberMetadataKey.group_id, ShareGroupMemberMetadataValue) = 10, written in |_| 0;
     Metadata(ShareGroupMetadataKey.group_id, ShareGroupMetadataValue) = 11, written in |_| 0;
@@ -173,7 +171,6 @@ group_records! {
 
 group_records! {
     /// A record of a streams group.
-    #[non_exhaustive]
     Streams(StreamsRecord):
     Metadata(StreamsGroupMetadataKey.group_id, StreamsGroupMetadataValue) = 17, written in |_| 0;
     Member(StreamsGroupMemberMetadataKey.group_id, StreamsGroupMemberMetadataValue) = 19, written in |_| 0;

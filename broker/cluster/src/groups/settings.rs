@@ -12,17 +12,10 @@ use crate::metadata::{Image, Overrides, ResourceKind};
 
 /// The broker's settings for all types of group.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct CoordinatorSettings {
     pub groups: GroupSettings,
     /// For share groups and streams groups.
     pub defaults: GroupDefaults,
-}
-
-impl CoordinatorSettings {
-    pub fn new(groups: GroupSettings, defaults: GroupDefaults) -> Self {
-        Self { groups, defaults }
-    }
 }
 
 /// The broker's settings, under Kafka's names with `_` for `.` and without the word `group`.

@@ -2,7 +2,6 @@
 
 mod re2;
 
-pub use crate::compat::groups_subscription::*;
 use crate::metadata::Topics;
 
 /// A regex in RE2 syntax, as Apache Kafka's broker accepts it. It must match the entire name.

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 pub use settings::layers::{DescribedConfig, DescribedSynonym, Layers, Overrides, Source};
 
-pub use crate::compat::metadata_configs::*;
-
 /// A config resource type, with Kafka's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ResourceKind {

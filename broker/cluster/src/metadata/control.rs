@@ -12,7 +12,6 @@ use protocol::messages::{
 use protocol::primitives::DecodeError;
 
 use super::brokers::Endpoint;
-pub use crate::compat::metadata_control::*;
 
 /// The `kraft.version` level that Millstream writes. Level 1 allows the voter set to change.
 pub const KRAFT_VERSION: i16 = 1;

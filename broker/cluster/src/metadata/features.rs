@@ -48,16 +48,13 @@ pub const SCHEMA_VALIDATION: Feature =
 pub const LOG_REPORTS: Feature = Feature { name: "millstream.log.reports", min: 0, max: 1, initial: 0 };
 
 /// Likewise for a broker with `fast_failover`, whose replicas may leave an ISR early.
-#[doc(hidden)]
 pub const FAST_FAILOVER: Feature = Feature { name: "millstream.fast.failover", min: 0, max: 1, initial: 0 };
 
 /// Likewise for a broker that checks its peers, and may be demoted or fenced before its session expires.
-#[doc(hidden)]
 pub const PEER_HEALTH: Feature = Feature { name: "millstream.peer.health", min: 0, max: 1, initial: 0 };
 
 /// The name that a broker likewise lists for each disk that was missing at its start and that it waits for.
 /// Kafka's registration has no other place for it that every controller stores.
-#[doc(hidden)]
 pub fn awaited_disk(assigned: Uuid) -> String {
     format!("millstream.awaited.disk.{assigned}")
 }

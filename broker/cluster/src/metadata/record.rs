@@ -136,7 +136,6 @@ impl MetadataRecord {
     }
 
     /// Whether an encoded record registers, changes or unregisters a broker or a controller.
-    #[doc(hidden)]
     pub fn concerns_node(bytes: &[u8]) -> bool {
         let mut r = Reader::new(bytes);
         matches!(

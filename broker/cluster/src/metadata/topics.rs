@@ -310,7 +310,6 @@ impl Topics {
     }
 
     /// For a name from a request, which need not be checked for UTF-8.
-    #[doc(hidden)]
     pub fn by_raw_name(&self, name: &[u8]) -> Option<&Topic> {
         self.by_name.get(name).map(Arc::as_ref)
     }

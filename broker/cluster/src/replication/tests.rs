@@ -24,7 +24,7 @@ pub(super) fn always_eligible(_: i32, _: i64) -> bool {
 pub(super) fn fetch(leadership: &mut Leadership, replica_id: i32, offset: i64, leader_end: i64, now_ms: i64) {
     let fetched =
         FollowerFetch { replica_id, broker_epoch: 70 + i64::from(replica_id), offset, log_start_offset: 0 };
-    assert!(leadership.fetched(fetched, leader_end, now_ms));
+    assert!(leadership.fetched(fetched, fetched.offset, leader_end, now_ms));
 }
 
 #[test]
@@ -41,6 +41,7 @@ fn high_watermark_is_the_minimum_over_the_isr() {
     assert_eq!(watermark(&leadership, 35), 35, "the high watermark never falls");
     assert!(!leadership.fetched(
         FollowerFetch { replica_id: 7, broker_epoch: 1, offset: 0, log_start_offset: 0 },
+        0,
         50,
         1500
     ));
@@ -124,6 +125,7 @@ fn fetch_with_a_stale_broker_epoch_is_ignored() {
     leadership.fetched(
         FollowerFetch { replica_id: 2, broker_epoch: 1, offset: 50, log_start_offset: 0 },
         50,
+        50,
         1600,
     );
     assert_eq!(leadership.high_watermark(0, 50, LIMITS, 1700, always_eligible), 20);
@@ -178,7 +180,7 @@ fn high_watermark_does_not_wait_for_a_follower_that_returns_far_behind() {
         fetch(&mut leadership, 2, 900, 900, 9000);
         for offset in [50, 100] {
             let fetched = FollowerFetch { replica_id: 3, broker_epoch, offset, log_start_offset: 0 };
-            leadership.fetched(fetched, 900, 9000);
+            leadership.fetched(fetched, fetched.offset, 900, 9000);
             let watermark = leadership.high_watermark(800, 900, LIMITS, 9000, always_eligible);
             assert_eq!(watermark, 900, "{isr:?}, {fetched:?}");
         }

@@ -11,7 +11,6 @@ use crate::machine::Uptime;
 const OVERSHOOT_MAX: i64 = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum AcquireMode {
     /// The last batch is acquired to its end, even beyond the limits.
     BatchOptimized,

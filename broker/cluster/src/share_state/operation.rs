@@ -27,7 +27,6 @@ pub enum Operation {
 
 /// The result of a successful command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Outcome {
     Done,
     State(StoredState),

@@ -8,7 +8,6 @@ use super::stored::ShareKey;
 use crate::machine::KeyValue;
 
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum ShareStateRecord {
     /// The entire state, which makes the key's earlier records redundant.
     Snapshot(ShareKey, ShareSnapshotValue),

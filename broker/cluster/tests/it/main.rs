@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read and write their scripts")]
 
 mod balance_plan;
-mod compat;
 mod groups;
 mod groups_log;
 mod leadership;

@@ -8,7 +8,6 @@ use super::cpu_list::read_cpu_list;
 
 /// A device's interrupt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Irq {
     pub number: u32,
     /// The handler's name, such as `nvme0q1` or `eth0-TxRx-0`.

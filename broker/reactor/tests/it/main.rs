@@ -1,9 +1,7 @@
 //! Tests the runtime's guarantees on every implementation that this host supports.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 
-mod compat;
 mod conn;
-mod deprecated_host;
 mod disk;
 mod limits;
 mod scheduling;

@@ -351,6 +351,23 @@ fn a_core_that_spins_is_not_woken() {
 }
 
 #[test]
+fn each_pool_runs_on_its_own_threads() {
+    check(1, || async {
+        for (pool, name) in [
+            (Pool::Worker, "worker"),
+            (Pool::Handshake, "handshake"),
+            (Pool::UrgentHandshake, "handshake"),
+            (Pool::Lookup, "lookup"),
+            (Pool::Validator, "validator"),
+            (Pool::Bulk, "bulk"),
+            (Pool::UrgentBulk, "bulk"),
+        ] {
+            assert_eq!(offload_to(pool, || std::thread::current().name().unwrap().to_owned()).await, name);
+        }
+    });
+}
+
+#[test]
 fn no_helper_thread_has_the_lowest_priority() {
     check(1, || async {
         let nice = || rustix::process::getpriority_process(None).unwrap();

@@ -58,8 +58,6 @@ impl ModelHost {
 }
 
 impl Host for ModelHost {
-    reactor::forward_deprecated_host_methods!();
-
     fn core(&self) -> usize {
         self.core
     }
@@ -69,9 +67,7 @@ impl Host for ModelHost {
     }
 
     fn hardware(&self) -> Hardware {
-        let mut hardware = Hardware::default();
-        hardware.memory_bytes = MEMORY_BYTES_PER_CORE * self.cores as u64;
-        hardware
+        Hardware { memory_bytes: MEMORY_BYTES_PER_CORE * self.cores as u64, ..Hardware::default() }
     }
 
     fn now_ns(&self) -> u64 {

@@ -59,9 +59,8 @@ pub(super) fn resolve_options(
         findings.warnings.push(format!("`napi_busy_poll_us` has no effect: it needs {obstacle}"));
         config.cores.iter_mut().for_each(|core| core.napi_busy_poll_us = 0);
     }
-    let mut options = Options::new(affinity);
-    options.napi_busy_poll_us = config.cores.iter().map(|core| core.napi_busy_poll_us).collect();
-    Ok(options)
+    let napi_busy_poll_us = config.cores.iter().map(|core| core.napi_busy_poll_us).collect();
+    Ok(Options { affinity, napi_busy_poll_us })
 }
 
 fn interrupt_note(topology: &Topology, cores: &[usize]) -> Option<String> {

@@ -2,7 +2,7 @@ use protocol::messages::AccessControlEntryRecord;
 use storage::disk::memory::Random;
 
 use super::*;
-use crate::access::{AclFilter, Network};
+use crate::access::{AclFilter, Network, UserGroups};
 
 /// Parses an ACL written as `ALLOW User:alice READ TOPIC:LITERAL:orders 10.0.0.1`.
 fn acl(id: u64, text: &str) -> AccessControlEntryRecord {
@@ -31,8 +31,12 @@ fn acls(texts: &[&str]) -> Acls {
 fn decide(acls: &Acls, user: &str, from: &str, wants: Operation, with: Resource<'_>) -> Rule {
     let authorizer =
         Authorizer { super_users: Authorizer::super_users("User:root").unwrap(), ..Authorizer::default() };
-    let caller = RequestIdentity { principal: &user.parse().unwrap(), address: from.parse().unwrap() };
-    authorizer.decide(acls, caller, wants, with)
+    let caller = ClientIdentity {
+        principal: &user.parse().unwrap(),
+        groups: &UserGroups::None,
+        address: from.parse().unwrap(),
+    };
+    authorizer.authorize(acls, caller, wants, with)
 }
 
 #[test]
@@ -80,7 +84,11 @@ fn acls_match_as_in_kafka() {
 fn any_acl_on_a_resource_disables_default_allow() {
     let open = Authorizer { allow_everyone_if_no_acl_found: true, ..Authorizer::default() };
     let acls = acls(&["DENY User:x READ TOPIC:PREFIXED:a *", "ALLOW User:x READ GROUP:LITERAL:g nowhere"]);
-    let caller = RequestIdentity { principal: &Principal::anonymous(), address: "1.2.3.4".parse().unwrap() };
+    let caller = ClientIdentity {
+        principal: &Principal::anonymous(),
+        groups: &UserGroups::None,
+        address: "1.2.3.4".parse().unwrap(),
+    };
     let decide = |with| open.decide(&acls, caller, Operation::Read, with);
     assert_eq!(decide(Resource::topic("b")), Rule::DefaultAllow);
     assert_eq!(decide(Resource::topic("ab")), Rule::DefaultDeny);
@@ -91,9 +99,12 @@ fn any_acl_on_a_resource_disables_default_allow() {
 #[test]
 fn allows_any_needs_one_resource_that_is_not_denied() {
     let any = |texts: &[&str]| {
-        let caller =
-            RequestIdentity { principal: &Principal::user("a"), address: "1.2.3.4".parse().unwrap() };
-        Authorizer::default().allows_any(&acls(texts), caller, Operation::Write, ResourceType::Topic)
+        let caller = ClientIdentity {
+            principal: &Principal::user("a"),
+            groups: &UserGroups::None,
+            address: "1.2.3.4".parse().unwrap(),
+        };
+        Authorizer::default().authorize_any(&acls(texts), caller, Operation::Write, ResourceType::Topic)
     };
     assert!(!any(&[]));
     assert!(any(&["ALLOW User:a WRITE TOPIC:LITERAL:t *"]));

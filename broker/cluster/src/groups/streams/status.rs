@@ -6,7 +6,6 @@ use protocol::messages::streams_group_heartbeat_response::Status;
 
 /// The reply to a streams group's heartbeat.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct StreamsHeartbeatReply {
     pub response: StreamsGroupHeartbeatResponse,
     /// The internal topics that the broker should create on behalf of the member.

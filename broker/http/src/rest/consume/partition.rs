@@ -4,6 +4,7 @@
 
 use std::convert::Infallible;
 use std::num::NonZeroUsize;
+use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
@@ -270,10 +271,12 @@ impl Read {
         Ok(page)
     }
 
-    #[expect(deprecated, reason = "the descriptor is borrowed, so it outlives the registration")]
     async fn wait_for_records(&mut self, wait: Duration) {
         let socket = self.watch.as_ref().and_then(|watch| self.watcher.socket(watch.leader));
-        let Some(socket) = socket.and_then(|it| AsyncFd::with_interest(it, Interest::READABLE).ok()) else {
+        // SAFETY: the registration owns the descriptor, so it stays open and the same until both are dropped.
+        #[allow(unsafe_code, reason = "tokio has no safe way to register a blocking socket")]
+        let register = |it: OwnedFd| unsafe { AsyncFd::register_with_interest(it, Interest::READABLE) }.ok();
+        let Some(socket) = socket.and_then(register) else {
             self.abandon_watch();
             return sleep(self.consumer.throttle().min(wait).max(RETRY_BACKOFF)).await;
         };

@@ -36,7 +36,7 @@ impl Partition {
             }
             let now_ms = now_ms();
             // Kafka: a broker that is not a replica gets UNKNOWN_LEADER_EPOCH.
-            if !leadership.fetched_ahead(fetched, sent_offset, log.acknowledged_offset(), now_ms) {
+            if !leadership.fetched(fetched, sent_offset, log.acknowledged_offset(), now_ms) {
                 return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
             }
             // A follower whose disk is full joins only if it has nothing left to write.

@@ -47,11 +47,11 @@ fn read(fixture: &Fixture) -> Machine {
 
 /// A machine whose CPU `n` is a thread of physical core `n % physical`.
 fn machine(physical: usize, threads: usize, nodes: usize, memory_bytes: u64) -> Machine {
-    let cpu = |id| {
-        let mut cpu = Cpu::default();
-        (cpu.id, cpu.node) = (id, Some(id % physical * nodes / physical));
-        cpu.siblings = (0..threads).map(|thread| id % physical + thread * physical).collect();
-        cpu
+    let cpu = |id| Cpu {
+        id,
+        node: Some(id % physical * nodes / physical),
+        siblings: (0..threads).map(|thread| id % physical + thread * physical).collect(),
+        ..Cpu::default()
     };
     let cpus: Vec<Cpu> = (0..physical * threads).map(cpu).collect();
     Machine {
