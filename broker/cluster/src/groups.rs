@@ -14,7 +14,6 @@ pub mod consumer_protocol;
 mod context;
 mod deletion;
 mod group;
-mod legacy;
 mod limits;
 mod listing;
 mod member_epoch;
@@ -47,7 +46,6 @@ use protocol::messages::{
 };
 use protocol::primitives::EncodeError;
 
-use crate::access::UserGroups;
 use crate::machine::{KeyValue, Machine, Moment, ProducerEpoch, Uptime, Write};
 use crate::metadata::Image;
 pub use command::{
@@ -59,7 +57,6 @@ pub use context::Tally;
 use context::{CoordinatorDecision, DecisionContext};
 use deletion::Deletions;
 use group::{Group, Kind};
-pub use legacy::Groups;
 use name::Name;
 use offsets::{commit, delete, fetch};
 pub use record::{CoordinatorRecord, GroupRecord, KeyedRecord, RecordError, ShareRecord, StreamsRecord};
@@ -117,7 +114,6 @@ macro_rules! context {
             settings: &$machine.settings.groups,
             defaults: &$machine.settings.defaults,
             image: $image,
-            user_groups: UserGroups::None,
             now: $now.uptime,
             wall: $now.wall,
             timers: &mut $machine.timers,
@@ -161,12 +157,7 @@ impl Machine for GroupCoordinator {
         let released = if is_tick { self.deletions.release() } else { None };
         let mut ctx = context!(self, image, now);
         match released.or_else(|| self.deletions.hold(command)) {
-            Some(CoordinatorCommand::Group(command)) => {
-                return self.decide_group(command, UserGroups::None, image, now);
-            }
-            Some(CoordinatorCommand::WithUserGroups(command, user_groups)) => {
-                return self.decide_group(command, user_groups, image, now);
-            }
+            Some(CoordinatorCommand::Group(command)) => return self.decide_group(command, image, now),
             Some(CoordinatorCommand::Share(command)) => {
                 share::dispatch::decide(&self.groups, &mut self.state_changes, command, &mut ctx);
             }
@@ -221,9 +212,7 @@ impl Machine for GroupCoordinator {
 
     fn needs_replicas(command: &CoordinatorCommand) -> bool {
         match command {
-            CoordinatorCommand::Group(command) | CoordinatorCommand::WithUserGroups(command, _) => {
-                command.needs_replicas()
-            }
+            CoordinatorCommand::Group(command) => command.needs_replicas(),
             CoordinatorCommand::Share(command) => command.needs_replicas(),
             CoordinatorCommand::Streams(command) => command.needs_replicas(),
         }
@@ -257,9 +246,7 @@ impl Machine for GroupCoordinator {
 
     fn may_write(command: &CoordinatorCommand) -> bool {
         match command {
-            CoordinatorCommand::Group(command) | CoordinatorCommand::WithUserGroups(command, _) => {
-                command.may_write()
-            }
+            CoordinatorCommand::Group(command) => command.may_write(),
             CoordinatorCommand::Share(command) => command.may_write(),
             CoordinatorCommand::Streams(command) => command.may_write(),
         }
@@ -267,9 +254,7 @@ impl Machine for GroupCoordinator {
 
     fn transaction_of(command: &CoordinatorCommand) -> Option<ProducerEpoch> {
         match command {
-            CoordinatorCommand::Group(command) | CoordinatorCommand::WithUserGroups(command, _) => {
-                command.transaction()
-            }
+            CoordinatorCommand::Group(command) => command.transaction(),
             _ => None,
         }
     }
@@ -284,15 +269,9 @@ impl Machine for GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    fn decide_group(
-        &mut self,
-        command: Command,
-        user_groups: UserGroups,
-        image: &Image,
-        now: Moment,
-    ) -> CoordinatorDecision {
+    fn decide_group(&mut self, command: Command, image: &Image, now: Moment) -> CoordinatorDecision {
         let Self { groups, sweep, deletions, state_changes, .. } = self;
-        let mut ctx = DecisionContext { user_groups, ..context!(self, image, now) };
+        let mut ctx = context!(self, image, now);
         if string_limits::reject_long_strings(&command, &mut ctx) {
             return ctx.finish();
         }

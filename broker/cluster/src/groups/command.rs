@@ -26,6 +26,8 @@ pub struct Client {
     pub host: String,
     /// The principal for authorization. It is not written to the log.
     pub principal: Arc<Principal>,
+    /// The principal's groups, to authorize the topics of a regex. They are not written either.
+    pub user_groups: UserGroups,
 }
 
 /// A request with its context. It gets exactly one reply, possibly from a later command.
@@ -46,26 +48,13 @@ pub enum CoordinatorCommand {
     Group(Command),
     Share(ShareCommand),
     Streams(StreamsCommand),
-    /// Like `Group`, with the groups of the client's user. [`Client`] is released, and cannot gain a field.
-    WithUserGroups(Command, UserGroups),
 }
 
 impl CoordinatorCommand {
-    /// Adds the groups of the client's user if the coordinator may need them, to authorize a regex's topics.
-    #[must_use]
-    pub fn with_user_groups(self, user_groups: UserGroups) -> Self {
-        match self {
-            Self::Group(command @ Command::ConsumerGroupHeartbeat(_)) => {
-                Self::WithUserGroups(command, user_groups)
-            }
-            other => other,
-        }
-    }
-
     /// The group that a client's request addresses, if it addresses exactly one.
     pub(super) fn group(&self) -> Option<&str> {
         match self {
-            Self::Group(command) | Self::WithUserGroups(command, _) => command.group(),
+            Self::Group(command) => command.group(),
             Self::Share(command) => command.group(),
             Self::Streams(command) => Some(command.group()),
         }

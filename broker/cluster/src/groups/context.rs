@@ -4,7 +4,6 @@ use super::settings::GroupSettings;
 use super::timers::Timers;
 use super::transient::TransientState;
 use super::{CoordinatorRecord, CoordinatorReply};
-use crate::access::UserGroups;
 use crate::group_settings::GroupDefaults;
 use crate::machine::{Decision, Ticket, TicketReply, Timestamp, Uptime};
 use crate::metadata::Image;
@@ -16,8 +15,6 @@ pub(super) struct DecisionContext<'a> {
     pub(super) settings: &'a GroupSettings,
     pub(super) defaults: &'a GroupDefaults,
     pub(super) image: &'a Image,
-    /// The groups of the user who sent a consumer's heartbeat.
-    pub(super) user_groups: UserGroups,
     pub(super) now: Uptime,
     pub(super) wall: Timestamp,
     pub(super) timers: &'a mut Timers,

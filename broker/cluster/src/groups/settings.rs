@@ -5,7 +5,7 @@ use core::net::IpAddr;
 pub use settings::choices::MigrationPolicy;
 
 use super::Client;
-use crate::access::{Authorizer, ClientIdentity, Operation, Resource, UserGroups};
+use crate::access::{Authorizer, ClientIdentity, Operation, Resource};
 use crate::group_settings::GroupDefaults;
 use crate::live_settings::ASSIGNMENT_INTERVAL_MS;
 use crate::metadata::{Image, Overrides, ResourceKind};
@@ -84,16 +84,14 @@ impl GroupSettings {
     }
 
     /// Whether the client is authorized to describe the topic.
-    pub(super) fn may_describe(
-        &self,
-        client: &Client,
-        groups: &UserGroups,
-        topic: &str,
-        image: &Image,
-    ) -> bool {
+    pub(super) fn may_describe(&self, client: &Client, topic: &str, image: &Image) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
         let Ok(address) = client.host.trim_start_matches('/').parse::<IpAddr>() else { return false };
-        let caller = ClientIdentity { principal: &client.principal, groups, address: address.to_canonical() };
+        let caller = ClientIdentity {
+            principal: &client.principal,
+            groups: &client.user_groups,
+            address: address.to_canonical(),
+        };
         let acls = &image.security.acls;
         authorizer.authorize(acls, caller, Operation::Describe, Resource::topic(topic)).allows()
     }
@@ -174,16 +172,13 @@ mod tests {
             ..Client::default()
         };
         let open = GroupSettings::default();
-        assert!(open.may_describe(&client("b", ""), &UserGroups::None, "users", &image));
+        assert!(open.may_describe(&client("b", ""), "users", &image));
         let settings = GroupSettings { authorizer: Some(Authorizer::default()), ..GroupSettings::default() };
-        assert!(settings.may_describe(&client("a", "/10.0.0.1"), &UserGroups::None, "orders", &image));
+        assert!(settings.may_describe(&client("a", "/10.0.0.1"), "orders", &image));
         for (user, host, topic) in
             [("b", "/10.0.0.1", "orders"), ("a", "/10.0.0.2", "orders"), ("a", "/10.0.0.1", "users")]
         {
-            assert!(
-                !settings.may_describe(&client(user, host), &UserGroups::None, topic, &image),
-                "{user} {host} {topic}"
-            );
+            assert!(!settings.may_describe(&client(user, host), topic, &image), "{user} {host} {topic}");
         }
     }
 

@@ -8,8 +8,8 @@ use protocol::messages::*;
 use super::*;
 use crate::machine::{Change, Ticket, Timestamp};
 
-fn groups() -> Groups {
-    Groups::new(Arc::new(GroupSettings::default()))
+fn groups() -> GroupCoordinator {
+    GroupCoordinator::new(Arc::default())
 }
 
 fn at(ms: i64) -> Moment {
@@ -26,17 +26,17 @@ fn incoming<Request>(request: Request) -> IncomingRequest<Request> {
     }
 }
 
-fn offset(group: &str, offset: Option<i64>) -> GroupRecord {
+fn offset(group: &str, offset: Option<i64>) -> CoordinatorRecord {
     let key = OffsetCommitKey { group: group.to_owned(), topic: "t".to_owned(), partition: 0 };
     KeyedRecord { key, value: offset.map(|offset| OffsetCommitValue { offset, ..Default::default() }) }.into()
 }
 
-fn write(groups: &mut Groups, record: &GroupRecord, end_offset: i64, is_inherited: bool) {
+fn write(groups: &mut GroupCoordinator, record: &CoordinatorRecord, end_offset: i64, is_inherited: bool) {
     groups.note_unreplicated(&Write { change: Change::Record(record), end_offset, is_inherited });
     groups.apply(record);
 }
 
-fn fetch(group: &str, require_stable: bool) -> Command {
+fn fetch(group: &str, require_stable: bool) -> CoordinatorCommand {
     let topic =
         OffsetFetchRequestTopics { name: "t".to_owned(), partition_indexes: vec![0], ..Default::default() };
     let group = OffsetFetchRequestGroup {
@@ -44,12 +44,14 @@ fn fetch(group: &str, require_stable: bool) -> Command {
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    Command::OffsetFetch(incoming(FetchOffsets { group, require_stable }))
+    Command::OffsetFetch(incoming(FetchOffsets { group, require_stable })).into()
 }
 
-fn fetched(groups: &mut Groups, require_stable: bool) -> Result<i64, ErrorCode> {
+fn fetched(groups: &mut GroupCoordinator, require_stable: bool) -> Result<i64, ErrorCode> {
     let decision = groups.decide(fetch("g", require_stable), &Image::new("c"), at(0));
-    let Reply::OffsetFetch(group) = &decision.reply[0].reply else { panic!("{decision:?}") };
+    let CoordinatorReply::Group(Reply::OffsetFetch(group)) = &decision.reply[0].reply else {
+        panic!("{decision:?}")
+    };
     let partition = &group.topics[0].partitions[0];
     if partition.error_code == 0 {
         Ok(partition.committed_offset)
@@ -93,12 +95,13 @@ fn a_read_waits_only_for_its_own_group() {
     let mut groups = groups();
     let heartbeat = |id: &str| {
         Command::Heartbeat(incoming(HeartbeatRequest { group_id: id.to_owned(), ..Default::default() }))
+            .into()
     };
     write(&mut groups, &offset("inherited", Some(5)), 1, true);
     let generation =
         KeyedRecord::put(GroupMetadataKey { group: "joined".to_owned() }, GroupMetadataValue::default());
     write(&mut groups, &generation.into(), 2, false);
-    let needs = |groups: &Groups| {
+    let needs = |groups: &GroupCoordinator| {
         [fetch("inherited", false), fetch("joined", false), heartbeat("inherited"), heartbeat("joined")]
             .map(|command| groups.depends_on(&command).unwrap())
     };
@@ -136,19 +139,21 @@ fn commands_that_write() -> Vec<Command> {
 fn transactional_commits_get_precise_errors_from_version_6() {
     let (mut groups, image, commands) = (groups(), Image::new("c"), commands_that_write());
     let [join, _, Command::TxnOffsetCommit(commit), ..] = &commands[..] else { panic!("{commands:?}") };
-    let errors = |groups: &mut Groups| {
+    let errors = |groups: &mut GroupCoordinator| {
         [5, 6].map(|version| {
             let mut commit = IncomingRequest { version, ..commit.clone() };
             commit.request.offsets.member_id = "m".to_owned();
             commit.request.offsets.generation_id_or_member_epoch = 9;
-            match &groups.decide(Command::TxnOffsetCommit(commit), &image, at(0)).reply[0].reply {
-                Reply::TxnOffsetCommit(it) => ErrorCode(it.topics[0].partitions[0].error_code),
+            match &groups.decide(Command::TxnOffsetCommit(commit).into(), &image, at(0)).reply[0].reply {
+                CoordinatorReply::Group(Reply::TxnOffsetCommit(it)) => {
+                    ErrorCode(it.topics[0].partitions[0].error_code)
+                }
                 other => panic!("{other:?}"),
             }
         })
     };
     assert_eq!(errors(&mut groups), [ErrorCode::ILLEGAL_GENERATION, ErrorCode::GROUP_ID_NOT_FOUND]);
-    let records = groups.decide(join.clone(), &image, at(0)).records;
+    let records = groups.decide(join.clone().into(), &image, at(0)).records;
     records.iter().for_each(|record| groups.apply(record));
     assert_eq!(errors(&mut groups), [ErrorCode::ILLEGAL_GENERATION, ErrorCode::STALE_MEMBER_EPOCH]);
 }
@@ -166,10 +171,10 @@ fn nothing_is_written_under_the_name_of_a_share_group_until_it_is_deleted() {
         let writes = |is_deleted: bool| {
             let mut groups = groups();
             groups.apply(&offset("g", Some(5)));
-            groups.coordinator.apply(&metadata(Some(Default::default())));
-            groups.coordinator.apply(&metadata((!is_deleted).then(Default::default)));
+            groups.apply(&metadata(Some(Default::default())));
+            groups.apply(&metadata((!is_deleted).then(Default::default)));
             groups.loaded(&image, at(0));
-            !groups.coordinator.decide(command.clone().into(), &image, years_later).records.is_empty()
+            !groups.decide(command.clone().into(), &image, years_later).records.is_empty()
         };
         assert_eq!([writes(false), writes(true)], [false, true], "{command:?}");
     }

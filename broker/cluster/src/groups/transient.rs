@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::access::UserGroups;
 use crate::groups::Client;
 use crate::groups::name::Name;
 use crate::groups::timers::{Alarm, Timer, Timers, Wait};
@@ -14,7 +13,7 @@ use crate::metadata::Image;
 pub(super) struct TransientState {
     members: BTreeMap<Name, BTreeMap<Name, Alarms>>,
     /// Groups with a scheduled regex resolution, each with the client that triggered it.
-    resolving: BTreeMap<Name, (Client, UserGroups)>,
+    resolving: BTreeMap<Name, Client>,
     topics: TopicsSeen,
     hashes: Hashes,
 }
@@ -120,20 +119,15 @@ impl TransientState {
     }
 
     /// Returns false if a resolution was already scheduled.
-    pub(super) fn schedule_resolution(
-        &mut self,
-        group: &Name,
-        client: &Client,
-        user_groups: &UserGroups,
-    ) -> bool {
-        self.resolving.insert(group.clone(), (client.clone(), user_groups.clone())).is_none()
+    pub(super) fn schedule_resolution(&mut self, group: &Name, client: &Client) -> bool {
+        self.resolving.insert(group.clone(), client.clone()).is_none()
     }
 
     pub(super) fn is_resolving(&self, group: &str) -> bool {
         self.resolving.contains_key(group)
     }
 
-    pub(super) fn take_resolution(&mut self, group: &str) -> Option<(Client, UserGroups)> {
+    pub(super) fn take_resolution(&mut self, group: &str) -> Option<Client> {
         self.resolving.remove(group)
     }
 

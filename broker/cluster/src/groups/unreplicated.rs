@@ -94,16 +94,14 @@ impl Unreplicated {
 
     pub(super) fn depends_on(&self, command: &CoordinatorCommand) -> Option<i64> {
         match command {
-            CoordinatorCommand::Group(command) | CoordinatorCommand::WithUserGroups(command, _) => {
-                self.group_command_depends_on(command)
-            }
+            CoordinatorCommand::Group(command) => self.group_command_depends_on(command),
             CoordinatorCommand::Share(ShareCommand::Describe(_))
             | CoordinatorCommand::Streams(StreamsCommand::Describe(_)) => Some(0),
             _ => Some(self.membership.of(command.group()?)),
         }
     }
 
-    pub(super) fn group_command_depends_on(&self, command: &Command) -> Option<i64> {
+    fn group_command_depends_on(&self, command: &Command) -> Option<i64> {
         match command {
             Command::OffsetFetch(_) => Some(self.inherited_offsets.of(command.group()?)),
             Command::JoinGroup(_)

@@ -9,7 +9,7 @@ use crate::support::groups_under_test::GroupsUnderTest;
 use crate::support::random::{Random, pick};
 use cluster::groups::{
     Client, Command, CoordinatorRecord, CoordinatorReply, FetchOffsets, GroupCoordinator, GroupRecord,
-    GroupSettings, Groups, IncomingRequest, Reply,
+    IncomingRequest, Reply,
 };
 use cluster::machine::{Machine, Moment, Ticket};
 use cluster::metadata::Image;
@@ -190,11 +190,11 @@ fn kafkas_records_round_trip() {
 
 #[test]
 fn kafkas_log_is_read() {
-    let mut groups = Groups::new(Arc::new(GroupSettings::default()));
+    let mut groups = GroupCoordinator::new(Arc::default());
     let mut offsets = BTreeMap::new();
     for (key, value) in kafkas_log() {
         let record = GroupRecord::from_bytes(&key, value.as_deref()).unwrap();
-        groups.apply(&record);
+        groups.apply(&record.clone().into());
         if let GroupRecord::OffsetCommit(entry) = record {
             let key = (entry.key.group, entry.key.topic, entry.key.partition);
             match entry.value {

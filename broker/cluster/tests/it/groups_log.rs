@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::groups::{GroupRecord, GroupSettings, Groups};
+use cluster::groups::{GroupCoordinator, GroupRecord};
 use cluster::machine::{KeyValue, Machine, Moment, Timestamp, Uptime};
 use cluster::metadata::Image;
 
@@ -39,10 +39,10 @@ fn every_prefix_of_kafkas_log_can_be_loaded() {
     let records = records();
     let image = Image::new("c");
     for end in 0..=records.len() {
-        let mut groups = Groups::new(Arc::new(GroupSettings::default()));
+        let mut groups = GroupCoordinator::new(Arc::default());
         for record in &records[..end] {
             let record = GroupRecord::from_bytes(&record.key, record.value.as_deref()).unwrap();
-            groups.apply(&record);
+            groups.apply(&record.into());
         }
         groups.loaded(&image, Moment { wall: Timestamp(0), uptime: Uptime(0) });
         if end == records.len() {

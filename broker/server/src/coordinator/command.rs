@@ -1,7 +1,6 @@
 //! Coordinator commands that name their reply type, and their translation to and from the enums of the group
 //! and transaction state machines.
 
-use cluster::access::UserGroups;
 use cluster::groups::{
     self, Client, CoordinatorCommand, CoordinatorReply, FetchOffsets, GroupCoordinator, IncomingRequest,
     TransactionalCommit,
@@ -52,7 +51,6 @@ pub(crate) type CommandResult<C> = Result<<C as Command>::Reply, ErrorCode>;
 pub(crate) struct GroupCommand<Request> {
     pub(crate) version: i16,
     pub(crate) client: Client,
-    pub(crate) user_groups: UserGroups,
     /// A random id, in case the request creates a member.
     pub(crate) fresh_id: Uuid,
     pub(crate) request: Request,
@@ -86,11 +84,10 @@ macro_rules! group_commands {
             type Reply = $reply;
 
             fn into_untyped(self, ticket: Ticket) -> CoordinatorCommand {
-                let Self { version, client, user_groups, fresh_id, request } = self;
+                let Self { version, client, fresh_id, request } = self;
                 $(let request = request.$field;)?
                 let incoming = IncomingRequest { ticket, version, client, fresh_id, request };
-                let command = groups::$commands::$variant(incoming);
-                CoordinatorCommand::from(command).with_user_groups(user_groups)
+                groups::$commands::$variant(incoming).into()
             }
 
             fn typed_reply(reply: CoordinatorReply) -> $reply {

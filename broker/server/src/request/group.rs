@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::access::{Operation, Resource, UserGroups};
+use cluster::access::{Operation, Resource};
 use cluster::group_settings::ShareGroupConfig;
 use cluster::groups::Client;
 use protocol::api_key::ApiKey;
@@ -37,7 +37,6 @@ pub(crate) const UNAUTHORIZED_TOPICS: &str =
 pub(crate) struct Requester {
     pub(crate) version: i16,
     client: Client,
-    user_groups: UserGroups,
     meter: Rc<ConnectionMeter>,
 }
 
@@ -46,23 +45,12 @@ impl Requester {
         let id = String::from_utf8_lossy(&request.client_id).into_owned();
         // Kafka: Java's `InetAddress` format, `hostname/address`, with the host name unresolved and so empty.
         let host = format!("/{}", caller.peer.ip());
-        let client = Client { id, host, principal: caller.principal() };
-        Self {
-            version: request.header.version,
-            client,
-            user_groups: caller.user_groups(),
-            meter: caller.meter.clone(),
-        }
+        let client = Client { id, host, principal: caller.principal(), user_groups: caller.user_groups() };
+        Self { version: request.header.version, client, meter: caller.meter.clone() }
     }
 
     pub(crate) fn command<R>(self, fresh_id: Uuid, request: R) -> GroupCommand<R> {
-        GroupCommand {
-            version: self.version,
-            client: self.client,
-            user_groups: self.user_groups,
-            fresh_id,
-            request,
-        }
+        GroupCommand { version: self.version, client: self.client, fresh_id, request }
     }
 
     /// Sends the request to the group's coordinator core. By the time this returns, the request is ordered

@@ -6,6 +6,8 @@ use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::member::{Member, Parked, Protocols};
 use super::{ClassicGroup, State};
+use crate::access::UserGroups;
+use crate::groups::Client;
 use crate::groups::context::DecisionContext;
 use crate::groups::limits::{GROUP_BYTES_MAX, PENDING_MEMBERS_MAX};
 use crate::groups::name::Name;
@@ -258,7 +260,8 @@ fn new_member(id: Name, incoming: &IncomingRequest<JoinGroupRequest>) -> Member 
     let request = &incoming.request;
     Member {
         instance: request.group_instance_id.as_deref().map(Into::into),
-        client: incoming.client.clone(),
+        // A user's groups can be large, and a classic member has no use for them.
+        client: Client { user_groups: UserGroups::None, ..incoming.client.clone() },
         rebalance_timeout_ms: rebalance_timeout_ms(incoming),
         session_timeout_ms: request.session_timeout_ms,
         joining: Some(Parked { ticket: incoming.ticket, version: incoming.version }),

@@ -78,10 +78,7 @@ impl ConsumerGroup {
             || patterns.len() != self.resolved.len()
             || version < ctx.transient.topics_changed(ctx.image)
             || !(0..=i64::from(ctx.settings.consumer_regex_refresh_interval_ms)).contains(&since_ms);
-        if is_due
-            && !patterns.is_empty()
-            && ctx.transient.schedule_resolution(&self.id, client, &ctx.user_groups)
-        {
+        if is_due && !patterns.is_empty() && ctx.transient.schedule_resolution(&self.id, client) {
             ctx.timers.push(ctx.now, Timer::Resolve(self.id.clone()));
         }
     }
@@ -98,7 +95,7 @@ impl ConsumerGroup {
     /// Resolves the members' regexes. Kafka: all are authorized as the client whose heartbeat triggered the
     /// resolution.
     pub(in crate::groups) fn resolve_patterns(&self, ctx: &mut DecisionContext<'_>) {
-        let (client, user_groups) = ctx.transient.take_resolution(&self.id).unwrap_or_default();
+        let client = ctx.transient.take_resolution(&self.id).unwrap_or_default();
         let (version, timestamp) = (ctx.image.offset, ctx.wall.0);
         let mut lost = Vec::new();
         let mut gained: Vec<String> = Vec::new();
@@ -106,7 +103,7 @@ impl ConsumerGroup {
         for pattern in self.patterns.keys() {
             // It was valid when it arrived, but may have been written to the log by another version.
             let parsed = TopicPattern::parse(pattern);
-            let may_see = |topic: &&str| ctx.settings.may_describe(&client, &user_groups, topic, ctx.image);
+            let may_see = |topic: &&str| ctx.settings.may_describe(&client, topic, ctx.image);
             let topics: Vec<String> = parsed.map_or(Vec::new(), |parsed| {
                 parsed.topics(&ctx.image.topics).filter(may_see).map(str::to_owned).collect()
             });

@@ -16,7 +16,10 @@ use test_support::seeds::seeds;
 
 use crate::groups::consumer_protocol::parse_assignment;
 use crate::groups::group::Kind;
-use crate::groups::{Client, Command, GroupRecord, GroupSettings, Groups, IncomingRequest, Reply};
+use crate::groups::{
+    Client, Command, CoordinatorRecord, CoordinatorReply, CoordinatorSettings, GroupCoordinator,
+    GroupSettings, IncomingRequest, Reply,
+};
 use crate::machine::{Machine, Moment, Ticket, Timestamp, Uptime};
 use crate::metadata::{Image, MetadataRecord};
 
@@ -42,14 +45,14 @@ struct Consumer {
 struct World {
     seed: u64,
     random: Random,
-    groups: Groups,
-    settings: Arc<GroupSettings>,
+    groups: GroupCoordinator,
+    settings: Arc<CoordinatorSettings>,
     image: Image,
     now: i64,
     tickets: u64,
     topics: Vec<String>,
     consumers: Vec<Consumer>,
-    history: Vec<GroupRecord>,
+    history: Vec<CoordinatorRecord>,
 }
 
 const SEEDS: u64 = 150;
@@ -57,15 +60,16 @@ const GROUP: &str = "g";
 
 impl World {
     fn new(seed: u64) -> Self {
-        let settings = Arc::new(GroupSettings {
+        let groups = GroupSettings {
             initial_rebalance_delay_ms: 0,
             consumer_assignment_interval_ms: if seed.is_multiple_of(2) { 0 } else { 1_000 },
             ..GroupSettings::default()
-        });
+        };
+        let settings = Arc::new(CoordinatorSettings { groups, ..CoordinatorSettings::default() });
         let mut world = Self {
             seed,
             random: Random::new(seed),
-            groups: Groups::new(settings.clone()),
+            groups: GroupCoordinator::new(settings.clone()),
             settings,
             image: Image::new("c"),
             now: 1_000,
@@ -153,8 +157,8 @@ impl World {
         self.apply_records(&loaded.records);
     }
 
-    fn replayed(&self) -> Groups {
-        let mut groups = Groups::new(self.settings.clone());
+    fn replayed(&self) -> GroupCoordinator {
+        let mut groups = GroupCoordinator::new(self.settings.clone());
         self.history.iter().for_each(|record| groups.apply(record));
         groups
     }
@@ -429,13 +433,14 @@ impl World {
 
     /// Runs a command and returns the reply to the latest request, if it is immediate.
     fn send(&mut self, command: Command) -> Option<Reply> {
-        let decision = self.groups.decide(command, &self.image, self.moment());
+        let decision = self.groups.decide(command.into(), &self.image, self.moment());
         self.apply_records(&decision.records);
         let mut replies = decision.reply.into_iter().filter(|response| response.ticket.0 == self.tickets);
-        replies.next().map(|response| response.reply)
+        let CoordinatorReply::Group(reply) = replies.next()?.reply else { panic!("another type of group") };
+        Some(reply)
     }
 
-    fn apply_records(&mut self, records: &[GroupRecord]) {
+    fn apply_records(&mut self, records: &[CoordinatorRecord]) {
         for record in records {
             self.groups.apply(record);
             self.history.push(record.clone());
@@ -445,7 +450,7 @@ impl World {
     // Invariants.
 
     fn group(&self) -> Option<&super::ConsumerGroup> {
-        match &self.groups.coordinator.groups.get(GROUP)?.kind {
+        match &self.groups.groups.get(GROUP)?.kind {
             Kind::Consumer(group) => Some(group),
             _ => None,
         }
@@ -465,8 +470,8 @@ impl World {
 
     fn check_replay(&self) {
         let replayed = self.replayed();
-        let logged = |groups: &Groups| {
-            let kinds = groups.coordinator.groups.iter().map(|(id, group)| match &group.kind {
+        let logged = |groups: &GroupCoordinator| {
+            let kinds = groups.groups.iter().map(|(id, group)| match &group.kind {
                 Kind::Consumer(group) => format!("{id} {}", group.logged()),
                 _ => id.to_string(),
             });
