@@ -1,6 +1,9 @@
 //! Loggers: the modules that have their own log level. Levels can be changed at runtime and are not
 //! persisted.
+//!
+//! A logger has its module's path as its name, with `millstream` for this crate as for the binary.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -14,35 +17,46 @@ use tracing_subscriber::layer::Context;
 use tracing_subscriber::reload::{self, Handle};
 use tracing_subscriber::{Layer, Registry};
 
-mod names;
-
-pub use names::logger_name;
-use names::{LOGGER_NAMES, by_module, public_path};
-
 /// The loggers that are always listed. The names below them can also have their own level.
 const MODULES: &[&str] = &[
+    "client",
     "glommio",
-    "millstream::admin",
+    "http_api",
     "millstream::api",
-    "millstream::cli",
-    "millstream::controller",
+    "millstream::auth",
+    "millstream::auto_creation",
+    "millstream::broker_connections",
+    "millstream::connections",
+    "millstream::control",
     "millstream::coordinator",
+    "millstream::core_moves",
+    "millstream::dynamic_config",
     "millstream::flight_recorder",
     "millstream::healing",
+    "millstream::maintenance",
+    "millstream::metadata",
     "millstream::net",
+    "millstream::offline",
     "millstream::partition",
-    "millstream::peer",
+    "millstream::process",
+    "millstream::replication",
+    "millstream::request",
     "millstream::schemas",
-    "millstream::security",
-    "millstream::server",
     "millstream::shard",
     "millstream::share",
+    "millstream::shutdown",
+    "millstream::startup",
+    "millstream::telemetry",
     "millstream::tier",
     "reactor",
+    "security",
+    "tiering",
 ];
 /// The audit log. It does not inherit a level: `audit_log` controls its content, regardless of the other
 /// levels.
 pub(crate) const AUDIT: &str = "millstream::shard::access::audit";
+/// The controllers' probes of the brokers' listeners. The manual shows this name, as it does [`AUDIT`].
+pub(crate) const PROBES: &str = "millstream::controller::monitor";
 /// The parent logger of all broker modules.
 const BROKER: &str = "millstream";
 /// Kafka: the root logger's level applies to every logger without its own.
@@ -63,12 +77,12 @@ static FILTER: OnceLock<Handle<Filter, Registry>> = OnceLock::new();
 /// The levels as the operator has set them, by logger name.
 static CONFIGURED: Mutex<Option<Targets>> = Mutex::new(None);
 
-/// Levels by public path. It is consulted once for each log statement, and again after a change.
+/// Levels by logger name. It is consulted once for each log statement, and again after a change.
 struct Filter(Targets);
 
 impl Filter {
     fn allows(&self, line: &Metadata<'_>) -> bool {
-        self.0.would_enable(&public_path(line.target()), line.level())
+        self.0.would_enable(&logger_name(line.target()), line.level())
     }
 }
 
@@ -89,12 +103,17 @@ impl Layer<Registry> for Filter {
 /// Creates the reloadable filter for the log subscriber, with the initial levels.
 pub fn filter(levels: Targets) -> impl Layer<Registry> {
     let levels = with_audit(levels);
-    let (filter, handle) = reload::Layer::new(Filter(by_module(&levels)));
+    let (filter, handle) = reload::Layer::new(Filter(levels.clone()));
     // Ignore a second call, because a second subscriber could not be installed anyway.
     if FILTER.set(handle).is_ok() {
         *configured() = Some(levels);
     }
     filter
+}
+
+/// Returns the logger name of a log line's target.
+pub fn logger_name(target: &str) -> Cow<'_, str> {
+    target.strip_prefix("server::").map_or(target.into(), |module| format!("{BROKER}::{module}").into())
 }
 
 fn with_audit(levels: Targets) -> Targets {
@@ -105,7 +124,7 @@ fn with_audit(levels: Targets) -> Targets {
 /// Returns every logger with its effective level.
 pub(crate) fn all() -> Vec<(String, String)> {
     let levels = configured().clone().unwrap_or_default();
-    let modules = MODULES.iter().copied().chain([BROKER, ROOT]).map(str::to_owned);
+    let modules = MODULES.iter().copied().chain([BROKER, PROBES, ROOT]).map(str::to_owned);
     let all: BTreeSet<String> = modules.chain(levels.iter().map(|(name, _)| name.to_owned())).collect();
     all.into_iter()
         .map(|name| {
@@ -124,7 +143,7 @@ pub(crate) fn alter(changes: &[Change], validate_only: bool) -> Result<(), ApiEr
     }
     if !validate_only && let Some(filter) = FILTER.get() {
         // Reloading fails only if the subscriber no longer exists.
-        let _ = filter.reload(Filter(by_module(&levels)));
+        let _ = filter.reload(Filter(levels.clone()));
         *configured = Some(levels);
     }
     Ok(())
@@ -175,11 +194,7 @@ fn exists(levels: &Targets, name: &str) -> bool {
     let is_in = |module: &&str| {
         name.strip_prefix(*module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
     };
-    let is_path = |(module, _): &(&str, &str)| {
-        module.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
-    };
-    [BROKER, ROOT].contains(&name)
-        || LOGGER_NAMES.iter().any(is_path)
+    [AUDIT, BROKER, PROBES, ROOT].contains(&name)
         || MODULES.iter().any(is_in)
         || levels.iter().any(|(set, _)| set == name)
 }
@@ -229,6 +244,16 @@ mod tests {
     }
 
     #[test]
+    fn the_names_in_the_manual_can_be_set() {
+        assert_eq!(logger_name("server::net::listener"), "millstream::net::listener");
+        for name in ["millstream::net", "millstream::controller::monitor", "millstream::shard::access::audit"]
+        {
+            let levels = altered("info".parse().unwrap(), &change(name, operation::SET, Some("DEBUG")));
+            assert_eq!(level(&levels.unwrap(), &logger_name(name)), "DEBUG");
+        }
+    }
+
+    #[test]
     fn unknown_loggers_and_levels_are_rejected() {
         let levels: Targets = "info,other=warn".parse().unwrap();
         for (name, operation, value, expected) in [
@@ -246,7 +271,7 @@ mod tests {
         assert!(altered(levels, &change("other", operation::SET, Some("DEBUG"))).is_ok());
     }
 
-    /// Fails if a module that logs has no logger in `MODULES`, or if either table has a stale row.
+    /// Fails if a module that logs has no logger in `MODULES`, or if that has a stale row.
     #[test]
     #[allow(clippy::disallowed_methods, reason = "a test of the source tree")]
     fn modules_are_those_that_log() {
@@ -272,25 +297,15 @@ mod tests {
             ("client/src", "client"),
             ("http/src", "http_api"),
             ("security/src", "security"),
+            ("reactor/src", "reactor"),
+            ("tiering/src", "tiering"),
         ];
         let modules = crates.map(|(source, name)| logging_modules(&root.join(source), name)).concat();
-        let modules: Vec<String> = modules.iter().map(|module| public_path(module).into_owned()).collect();
-        for (module, _) in LOGGER_NAMES {
-            assert!(modules.iter().any(|it| it == module), "{module} does not log");
-        }
         let logger = |module: &String| {
-            let name = match LOGGER_NAMES.iter().find(|(it, _)| it == module) {
-                Some((_, name)) => *name,
-                None if module.ends_with("::audit") => AUDIT,
-                None => module.as_str(),
-            };
-            name.split("::").take(2).collect::<Vec<_>>().join("::")
+            let name = logger_name(module);
+            name.split("::").take(if name.starts_with(BROKER) { 2 } else { 1 }).collect::<Vec<_>>().join("::")
         };
-        // `security` no longer logs, but operators may have configured a level for it.
-        let logging: BTreeSet<String> =
-            modules.iter().map(logger).chain(["millstream::security".to_owned()]).collect();
-        let known: BTreeSet<String> =
-            MODULES.iter().filter(|it| it.starts_with(BROKER)).map(|it| (*it).to_owned()).collect();
-        assert_eq!(logging, known);
+        let logging: BTreeSet<String> = modules.iter().map(logger).chain(["glommio".to_owned()]).collect();
+        assert_eq!(Vec::from_iter(logging), MODULES);
     }
 }

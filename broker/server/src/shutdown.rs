@@ -20,7 +20,6 @@ use crate::shard::{Shard, current_shard};
 const LINGER_MAX: Duration = Duration::from_secs(1);
 /// How long the leader waits for a successor that no broker needs.
 const IDLE_HANDOVER_MAX: Duration = Duration::from_millis(200);
-const CONTROLLER_LOGGER: &str = "millstream::server::controller";
 
 /// Signals every core to stop serving. May be called from any thread, any number of times.
 pub fn stop(handle: &Handle) {
@@ -74,7 +73,7 @@ async fn leave(shard: &Shard, voter: &Voter, timeout: Duration) {
         tokio::select! {
             biased;
             () = lifecycle.controlled_shutdown(timeout) => {}
-            () = alone_for(LINGER_MAX) => tracing::info!(target: CONTROLLER_LOGGER, "no other broker is active; stopping without a handover"),
+            () = alone_for(LINGER_MAX) => tracing::info!("no other broker is active; stopping without a handover"),
         }
     }
     // Other brokers that are stopping too need a majority for their controlled shutdown.

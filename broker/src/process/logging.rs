@@ -38,7 +38,7 @@ pub(crate) fn start(format: LogFormat) {
     tracing_subscriber::registry().with(loggers::filter(levels)).with(lines).init();
 }
 
-/// JSON lines whose `target` field is the logger name, which is not the module's path.
+/// JSON lines whose `target` field is the logger name.
 struct JsonFormat(Format<Json>);
 
 impl<S, N> FormatEvent<S, N> for JsonFormat
@@ -76,8 +76,8 @@ mod tests {
     fn json_target_is_the_logger_name() {
         let line =
             |field: &str, target: &str| format!(r#"{{"fields":{{"target":"{field}"}},"target":"{target}"}}"#);
-        let (moved, unmoved) = ("server::replication::log_dir_moves", "millstream::server");
-        assert_eq!(with_logger_name(line(moved, moved), moved), line(moved, "millstream::shard::moves"));
-        assert_eq!(with_logger_name(line(moved, unmoved), unmoved), line(moved, unmoved));
+        let (module, own) = ("server::net::listener", "millstream::process");
+        assert_eq!(with_logger_name(line(module, module), module), line(module, "millstream::net::listener"));
+        assert_eq!(with_logger_name(line(module, own), own), line(module, own));
     }
 }

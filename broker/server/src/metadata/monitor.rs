@@ -24,6 +24,7 @@ use super::handovers::RESPONSE_MAX;
 use super::lifecycle::REQUEST_TIMEOUT;
 use super::{ControllerError, Voter};
 use crate::context::CoreContext;
+use crate::loggers::PROBES;
 use crate::promise::{Notifier, either, spawn_task};
 
 mod probe;
@@ -260,7 +261,7 @@ impl BrokerMonitor {
 
     async fn probe(self: Rc<Self>, probe: Probe) {
         let outcome = probe::run(&probe.target).await;
-        tracing::debug!(broker = probe.broker.broker_id, ?outcome, "probed a broker's listener");
+        tracing::debug!(target: PROBES, broker = probe.broker.broker_id, ?outcome, "probed a broker's listener");
         self.with_sessions(&self.voter.state(), |it| it.record_probe(&probe, outcome));
         self.wakeups.notify_all();
     }

@@ -93,7 +93,6 @@ impl MetadataService {
             Role::Observer(observer) => {
                 if let Err(error) = observer.close().await {
                     tracing::warn!(
-                        target: "millstream::server::membership",
                         %error,
                         "failed to close the metadata log; missing records will be fetched again"
                     );
