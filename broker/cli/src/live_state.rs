@@ -77,6 +77,7 @@ fn query(client: &mut Client, node: i32) -> (Result<Vec<Setting>, Missing>, Resu
         topics: None,
         partition_topics: Some(Vec::new()),
         history_since_ms: 0,
+        ..DescribeActivityRequest::default()
     };
     let activity = client.activity_of(node, &request);
     // With `core_nodes`, the node may be a core, whose settings are its broker's.

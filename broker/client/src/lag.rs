@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use protocol::messages::describe_activity_response::SharePartitionActivity;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::admin::Topic;
 use crate::admin::groups::{Group, GroupOffsets, SHARE};
 use crate::omissions::{OmissionReason, Omissions};
-use crate::share_activity::SharePartitionActivity;
 
 mod age;
 

@@ -5,9 +5,9 @@ mod losses;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use client::share_activity::{ShareActivityRequest, ShareActivityResponse};
 use protocol::ids::Uuid;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use protocol::messages::describe_activity_request::ShareGroupsQuery;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::*;
@@ -262,9 +262,11 @@ fn deliveries_are_counted_exactly_also_through_a_move() {
         ("share_dead_letters_total", 2),
         ("share_dead_letter_failures_total", 1),
     ]);
-    let activity: ShareActivityResponse =
-        queue.admin.call(0, &ShareActivityRequest { group: Some(JOBS.to_owned()) });
-    let counts = activity
+    let share_groups = Some(ShareGroupsQuery { group: Some(JOBS.to_owned()) });
+    let activity: DescribeActivityResponse =
+        queue.admin.call(0, &DescribeActivityRequest { share_groups, ..Default::default() });
+    let report = activity.share_groups.unwrap();
+    let counts = report
         .partitions
         .iter()
         .map(|it| [it.in_flight, it.redeliveries, it.dead_letters, it.dead_letter_failures]);

@@ -29,6 +29,8 @@ class Field:
         known = dict(word.split("=", 1) for word in words[2:] if "=" in word)
         self.versions, self.nullable = version_range(known["versions"]), version_range(known.get("nullable"))
         self.tagged, self.tag = version_range(known.get("tagged")), int(known.get("tag", -1))
+        if "bare" in words:  # Millstream's own field, which stays an unknown tag as it is for Kafka.
+            self.tag = -1
         self.flexible = version_range(known["flexible"]) if "flexible" in known else None
         self.default = known.get("default")
 

@@ -152,7 +152,8 @@ fn bytes_min(message: &Message, s: &Struct) -> usize {
 fn struct_bytes(message: &Message, s: &Struct, version: i16) -> usize {
     let flexible = message.flexible.contains(version);
     let present = s.fields.iter().filter(|field| field.versions.contains(version) && field.tag.is_none());
-    present.map(|field| field_bytes(message, field, version, flexible)).sum::<usize>() + usize::from(flexible)
+    present.map(|field| field_bytes(message, field, version, flexible)).sum::<usize>()
+        + usize::from(flexible && !message.is_bare(s))
 }
 
 fn field_bytes(message: &Message, field: &Field, version: i16, flexible: bool) -> usize {
@@ -182,7 +183,7 @@ fn field_bytes(message: &Message, field: &Field, version: i16, flexible: bool) -
 
 fn fixed_bytes(base: &Base) -> usize {
     match base {
-        Base::Bool | Base::Number("i8") => 1,
+        Base::Bool | Base::Varlong | Base::Number("i8" | "u8") => 1,
         Base::Number("i16" | "u16") => 2,
         Base::Number("i32" | "u32") => 4,
         Base::Uuid => 16,

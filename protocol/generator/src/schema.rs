@@ -4,7 +4,7 @@
 //! ```text
 //! message NAME type=T [key=N] versions=V flexible=V [listeners=a,b] [latestVersionUnstable] [deprecated=V]
 //!   FIELD TYPE versions=V [nullable=V] [tag=N tagged=V] [flexible=V] [default=D]
-//!              [mapKey] [ignorable] [zeroCopy] [entity=E]
+//!              [mapKey] [ignorable] [zeroCopy] [entity=E] [bare] [boolMarker]
 //!     NESTED_FIELD ...
 //!   struct NAME versions=V          a structure that several fields of the message share
 //!     FIELD ...
@@ -15,6 +15,10 @@
 //!
 //! `default=null` corresponds to the string "null" in Kafka's definition. Kafka treats a JSON null there as
 //! no default at all: the field starts out empty, and null must be encoded explicitly.
+//!
+//! Millstream's tagged fields also use layouts that Kafka lacks: `uint8`, the unsigned `varlong`, and two
+//! attributes. The structure of a `bare` field does not end with tagged fields. Under a tag it has no presence
+//! marker either, because it is null if the tag is absent. `boolMarker` makes a presence marker 0 or 1.
 
 use std::collections::BTreeMap;
 
@@ -68,6 +72,7 @@ pub(crate) enum Base {
     Bool,
     /// An integer or float, by its Rust name, which is also its name in Reader and Writer.
     Number(&'static str),
+    Varlong,
     Uuid,
     String,
     /// Also used for record batches, which are parsed elsewhere.
@@ -87,6 +92,9 @@ pub(crate) struct Field {
     pub(crate) flexible: Option<Versions>,
     pub(crate) default: Option<String>,
     pub(crate) ignorable: bool,
+    pub(crate) is_bare: bool,
+    /// Whether a nullable struct starts with 0 or 1, instead of -1 or 1.
+    pub(crate) has_bool_marker: bool,
 }
 
 #[derive(Debug)]
@@ -109,6 +117,11 @@ pub(crate) struct Message {
 }
 
 impl Message {
+    pub(crate) fn is_bare(&self, s: &Struct) -> bool {
+        let mut fields = self.structs.iter().flat_map(|parent| &parent.fields);
+        fields.any(|field| field.is_bare && matches!(&field.base, Base::Struct(name) if *name == s.name))
+    }
+
     pub(crate) fn find(&self, name: &str) -> &Struct {
         self.structs
             .iter()
@@ -177,7 +190,7 @@ fn read_fields<'a>(message: &mut Message, lines: impl Iterator<Item = &'a str>) 
         }
         message.structs[open[depth - 1]].fields.push(field);
     }
-    match message.structs[1..].iter().find(|s| s.fields.is_empty()) {
+    match message.structs[1..].iter().find(|s| s.fields.is_empty() && !message.is_bare(s)) {
         Some(empty) => Err(format!("struct {} has no fields", empty.name)),
         None => Ok(()),
     }
@@ -241,6 +254,8 @@ fn field(line: &str) -> Result<Field, String> {
         flexible: versions("flexible")?,
         default: attributes.get("default").map(|text| unquoted(text)).transpose()?,
         ignorable: attributes.contains_key("ignorable"),
+        is_bare: attributes.contains_key("bare"),
+        has_bool_marker: tag.is_some() || attributes.contains_key("boolMarker"),
     })
 }
 
@@ -248,12 +263,14 @@ fn base(name: &str) -> Result<Base, String> {
     Ok(match name {
         "bool" => Base::Bool,
         "int8" => Base::Number("i8"),
+        "uint8" => Base::Number("u8"),
         "int16" => Base::Number("i16"),
         "uint16" => Base::Number("u16"),
         "int32" => Base::Number("i32"),
         "uint32" => Base::Number("u32"),
         "int64" => Base::Number("i64"),
         "float64" => Base::Number("f64"),
+        "varlong" => Base::Varlong,
         "uuid" => Base::Uuid,
         "string" => Base::String,
         "bytes" | "records" => Base::Bytes,

@@ -7,31 +7,17 @@
 //! - It applies a request's changes on arrival, even if earlier requests are still waiting.
 //! - It removes the forgotten partitions first, so one that is in both lists restarts at its fetch offset.
 
-use std::ops::RangeInclusive;
-
-use super::{FetchRequestView, REPLICA_STATE_FROM, VERSIONS};
-use crate::messages::FetchRequest;
-use crate::messages::Message;
-use crate::messages::fetch_request::ReplicaState;
+/// The request's field. The leader responds at once while it has more requests than `window`. `spacing_us` is
+/// the least time between two responses with records, unless one of them is full.
+pub use crate::messages::fetch_request::Pacing;
 use crate::primitives::{DecodeError, EncodeError, Reader, Writer};
 
 /// Far above the tags that Kafka assigns.
 pub(super) const TAG: u32 = 16_000;
 
-/// The request's field.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pacing {
-    /// The leader responds at once while it has more requests than this.
-    pub window: u8,
-    /// The least time between two responses with records, unless one of them is full.
-    pub spacing_us: u32,
-}
-
-impl Pacing {
-    pub(super) fn read(field: &[u8]) -> Result<Self, DecodeError> {
-        let mut r = Reader::new(field);
-        Ok(Self { window: r.u8()?, spacing_us: r.u32()? })
-    }
+pub(super) fn read_pacing(field: &[u8]) -> Result<Pacing, DecodeError> {
+    let mut r = Reader::new(field);
+    Ok(Pacing { window: r.u8()?, spacing_us: r.u32()? })
 }
 
 /// The response's field.
@@ -71,62 +57,27 @@ impl PipelineStatus {
     }
 }
 
-/// A follower's Fetch. The generated message is released, and cannot gain a field.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct ReplicaFetchRequest {
-    /// Its tagged fields must have their defaults.
-    pub untagged: FetchRequest,
-    pub replica_state: ReplicaState,
-    pub pacing: Option<Pacing>,
-}
-
-impl Message for ReplicaFetchRequest {
-    const NAME: &'static str = FetchRequest::NAME;
-    const KEY: Option<i16> = FetchRequest::KEY;
-    const VERSIONS: RangeInclusive<i16> = REPLICA_STATE_FROM..=*VERSIONS.end();
-    const FLEXIBLE_FROM: Option<i16> = FetchRequest::FLEXIBLE_FROM;
-
-    fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let pacing = FetchRequestView::parse(r.rest(), version)?.pacing;
-        let mut untagged = FetchRequest { cluster_id: None, ..FetchRequest::decode(r, version)? };
-        Ok(Self { replica_state: std::mem::take(&mut untagged.replica_state), untagged, pacing })
-    }
-
-    fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        assert!(self.untagged.cluster_id.is_none() && self.untagged.replica_state == ReplicaState::default());
-        self.untagged.encode(w, version)?;
-        let tag_count = w.written_mut().last_mut().expect("a flexible message ends with its tagged fields");
-        *tag_count = 1 + u8::from(self.pacing.is_some());
-        let start = w.begin_tag(1);
-        w.i32(self.replica_state.replica_id);
-        w.i64(self.replica_state.replica_epoch);
-        w.no_tags();
-        w.end_tag(start)?;
-        let Some(pacing) = self.pacing else { return Ok(()) };
-        let start = w.begin_tag(TAG);
-        w.u8(pacing.window);
-        w.u32(pacing.spacing_us);
-        w.end_tag(start)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fetch::FetchRequestView;
+    use crate::messages::fetch_request::ReplicaState;
+    use crate::messages::{FetchRequest, Message};
 
     #[test]
-    fn a_leader_that_does_not_know_the_field_reads_an_ordinary_fetch() {
+    fn pacing_has_the_bytes_of_version_0_4_0_and_a_foreign_field_is_ignored() {
         let replica_state = ReplicaState { replica_id: 2, replica_epoch: 77 };
-        let untagged = FetchRequest { session_id: 9, ..FetchRequest::default() };
-        let ordinary = FetchRequest { replica_state: replica_state.clone(), ..untagged.clone() };
-        let plain = ReplicaFetchRequest { untagged, replica_state, pacing: None };
-        let paced =
-            ReplicaFetchRequest { pacing: Some(Pacing { window: 3, spacing_us: 500 }), ..plain.clone() };
-        for version in ReplicaFetchRequest::VERSIONS {
-            assert_eq!(plain.to_bytes(version).unwrap(), ordinary.to_bytes(version).unwrap());
+        let plain = FetchRequest { replica_state, session_id: 9, ..FetchRequest::default() };
+        let paced = FetchRequest { pacing: Some(Pacing { window: 3, spacing_us: 500 }), ..plain.clone() };
+        let tags = b"\x02\x01\x0d\0\0\0\x02\0\0\0\0\0\0\0\x4d\0\x80\x7d\x05\x03\0\0\x01\xf4";
+        for version in 15..=18 {
             let bytes = paced.to_bytes(version).unwrap();
-            assert_eq!(FetchRequest::from_bytes(&bytes, version).unwrap(), ordinary);
-            assert_eq!(ReplicaFetchRequest::from_bytes(&bytes, version).unwrap(), paced);
+            assert!(bytes.ends_with(tags), "{bytes:x?}");
+            let foreign = [&bytes[..bytes.len() - 6], b"\x01\xff"].concat();
+            for (bytes, expected) in [(&bytes[..], &paced), (&foreign[..], &plain)] {
+                assert_eq!(FetchRequest::from_bytes(bytes, version).as_ref(), Ok(expected));
+                assert_eq!(FetchRequestView::parse(bytes, version).unwrap().pacing, expected.pacing);
+            }
         }
     }
 }

@@ -128,7 +128,7 @@ impl<'a> FetchRequestView<'a> {
                     r.skip_tags()?;
                 }
                 // Another implementation may use the tag for something else.
-                (pipelining::TAG, bytes) => self.pacing = Pacing::read(r.take(bytes)?).ok(),
+                (pipelining::TAG, bytes) => self.pacing = pipelining::read_pacing(r.take(bytes)?).ok(),
                 (_, bytes) => r.skip(bytes)?,
             }
         }

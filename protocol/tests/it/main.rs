@@ -1,6 +1,7 @@
 //! Integration tests of `protocol`, built as one test binary.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read files of the source tree")]
 
+mod activity;
 mod batches;
 mod golden;
 mod hostile;

@@ -1,5 +1,7 @@
 //! Millstream's private requests: DescribeActivity, DescribeSlowRequests and MovePartitionToCore.
 
+use protocol::messages::describe_activity_request::{MemoryQuery, ShareGroupsQuery};
+use protocol::messages::describe_activity_response::{MemoryReport, SharePartitionActivity};
 use protocol::messages::{
     DescribeActivityRequest, DescribeActivityResponse, DescribeSlowRequestsRequest,
     DescribeSlowRequestsResponse, MovePartitionToCoreRequest, MovePartitionToCoreResponse,
@@ -8,8 +10,6 @@ use protocol::messages::{
 use super::Target;
 use crate::Client;
 use crate::error::ClientError;
-use crate::memory_activity::{MemoryActivityRequest, MemoryActivityResponse};
-use crate::share_activity::{ShareActivityRequest, ShareActivityResponse, SharePartitionActivity};
 
 /// Names the `placement` field of a partition's activity.
 pub fn placement_name(placement: i8) -> &'static str {
@@ -35,10 +35,11 @@ impl Client {
         Ok(response)
     }
 
-    /// Describes the memory of one broker. Fails with [`ClientError::Unsupported`] on Apache Kafka.
-    pub fn memory_of(&mut self, node: i32) -> Result<MemoryActivityResponse, ClientError> {
-        let response: MemoryActivityResponse =
-            self.request(Target::Node(node), &MemoryActivityRequest, i16::MAX)?;
+    /// Describes the memory of one broker, which has no cores if the broker is too old. Fails with
+    /// [`ClientError::Unsupported`] on Apache Kafka.
+    pub fn memory_of(&mut self, node: i32) -> Result<MemoryReport, ClientError> {
+        let request = DescribeActivityRequest { memory: Some(MemoryQuery {}), ..Default::default() };
+        let response = self.activity_of(node, &request)?.memory.unwrap_or_default();
         ClientError::check(response.error_code, None, || {
             "the brokers' memory requires Describe on the cluster".to_owned()
         })?;
@@ -64,10 +65,10 @@ impl Client {
         node: i32,
         group: &str,
     ) -> Result<Vec<SharePartitionActivity>, ClientError> {
-        let request = ShareActivityRequest { group: Some(group.to_owned()) };
-        match self.request(Target::Node(node), &request, 0) {
+        let share_groups = Some(ShareGroupsQuery { group: Some(group.to_owned()) });
+        match self.activity_of(node, &DescribeActivityRequest { share_groups, ..Default::default() }) {
             Err(ClientError::Unsupported { .. }) => Ok(Vec::new()),
-            response => response.map(|it: ShareActivityResponse| it.partitions),
+            response => response.map(|it| it.share_groups.unwrap_or_default().partitions),
         }
     }
 

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::health::Cause;
 pub use cluster::health::Finding;
+use protocol::messages::DescribeActivityRequest;
+use protocol::messages::describe_activity_request::HealthQuery;
+use protocol::messages::describe_activity_response::HealthFinding;
+use protocol::messages::peer_health_response::PeerFinding;
 
-use super::Target;
 use crate::Client;
 use crate::error::ClientError;
-use crate::health_activity::{HealthActivityRequest, HealthActivityResponse};
 use crate::omissions::{OmissionReason, Omissions};
 
 /// A problem of a running node, or of a link.
@@ -21,9 +23,14 @@ pub struct Degradation {
 impl Client {
     /// Apache Kafka and earlier versions have no findings.
     pub fn findings_of(&mut self, node: i32, omissions: &mut Omissions) -> BTreeSet<Finding> {
-        let response = self.request(Target::Node(node), &HealthActivityRequest, 0);
-        let findings = response.and_then(|it: HealthActivityResponse| {
-            ClientError::check(it.error_code, None, || "the request failed".to_owned()).map(|()| it.findings)
+        let request = DescribeActivityRequest { health: Some(HealthQuery {}), ..Default::default() };
+        let read = |HealthFinding { node_id, witness_id, cause }| {
+            Finding::from_wire(&PeerFinding { node_id, witness_id, cause })
+        };
+        let findings = self.activity_of(node, &request).and_then(|response| {
+            let report = response.health.unwrap_or_default();
+            ClientError::check(report.error_code, None, || "the request failed".to_owned())?;
+            Ok(report.findings.into_iter().filter_map(read).collect())
         });
         findings.unwrap_or_else(|error| {
             if !matches!(error, ClientError::Unsupported { .. }) {

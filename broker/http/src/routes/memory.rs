@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use client::error::ClientError;
-use client::memory_activity::CoreMemory;
 use client::omissions::OmissionReason;
 use protocol::error_code::ErrorCode;
+use protocol::messages::describe_activity_response::CoreMemory;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -65,8 +65,8 @@ fn describe(caller: &mut Caller<'_>, _: Empty) -> Result<Memory, ApiError> {
             continue;
         }
         let mut cores = Vec::new();
-        for (core, memory) in (0..).zip(response.cores) {
-            match memory {
+        for (core, report) in (0..).zip(response.cores) {
+            match report.memory {
                 Some(memory) => cores.push(MemoryUsage::of(core, memory)),
                 None => silent.push((broker, core)),
             }
@@ -85,8 +85,8 @@ impl MemoryUsage {
     fn of(core: i32, it: CoreMemory) -> Self {
         Self {
             core,
-            used_bytes: it.used_bytes.into_iter().collect(),
-            waits: it.waits.into_iter().collect(),
+            used_bytes: it.used_bytes.into_iter().map(|it| (it.name, it.value)).collect(),
+            waits: it.waits.into_iter().map(|it| (it.name, it.value)).collect(),
             cache_hit_bytes: it.cache_hit_bytes,
             cache_miss_bytes: it.cache_miss_bytes,
             cache_recent_seconds: it.cache_recent_seconds,

@@ -10,17 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::event_activity::EventActivityRequest;
-use client::health_activity::HealthActivityRequest;
-use client::memory_activity::MemoryActivityRequest;
-use client::share_activity::ShareActivityRequest;
 use cluster::access::{Operation, Resource};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::describe_activity_response::{ActivitySample, PartitionActivity, TopicActivity};
-use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse, Message};
-use protocol::primitives::Reader;
+use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse};
 use reactor::host;
 use reactor::timeout::with_timeout;
 
@@ -49,19 +44,7 @@ const TOPIC_NAMES_MAX: usize = 10_000;
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
-    let budget = shard.context.config.request_weight_max(request.body.len());
-    let (reader, version) = (Reader::with_budget(&request.body, budget), request.header.version);
-    if let Ok(body) = ShareActivityRequest::decode(&mut reader.clone(), version) {
-        share_groups::respond(shard, caller, request.header, body)
-    } else if MemoryActivityRequest::decode(&mut reader.clone(), version).is_ok() {
-        memory::respond(shard, caller, request.header)
-    } else if HealthActivityRequest::decode(&mut reader.clone(), version).is_ok() {
-        health::respond(shard, caller, request.header)
-    } else if let Ok(body) = EventActivityRequest::decode(&mut reader.clone(), version) {
-        events::respond(shard, caller, request.header, body.since_ms)
-    } else {
-        super::decoded(shard, caller, request, respond)
-    }
+    super::decoded(shard, caller, request, respond)
 }
 
 /// A controller listener reports only the node's version, which needs no permission on a broker either.
@@ -75,6 +58,15 @@ pub(crate) fn handle_on_controller(shard: &Rc<Shard>, _: &Caller, request: Reque
 
 fn respond(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeActivityRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
+    if let Some(query) = body.share_groups {
+        return share_groups::respond(shard, caller, header, query);
+    } else if body.memory.is_some() {
+        return memory::respond(shard, caller, header);
+    } else if body.health.is_some() {
+        return health::respond(shard, caller, header);
+    } else if let Some(query) = body.events {
+        return events::respond(shard, caller, header, query.since_ms);
+    }
     if let Some(problem) = find_problem(&body) {
         return header.reply(&DescribeActivityResponse {
             error_code: ErrorCode::INVALID_REQUEST.0,

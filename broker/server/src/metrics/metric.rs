@@ -3,6 +3,7 @@
 use cluster::replication::FollowerLag;
 use cluster::share_partition::Tally;
 use protocol::messages::ScrubResponse;
+use protocol::messages::describe_activity_response::UseAmount;
 use protocol::messages::describe_tiering_response::TieredPartition;
 
 use super::controller::ControllerState;
@@ -73,7 +74,7 @@ pub(crate) enum Source {
     /// The number of errors of each API and error code.
     ApiErrors,
     /// One series for each use of memory.
-    MemoryUse(fn(&Snapshot) -> &[(String, u64)]),
+    MemoryUse(fn(&Snapshot) -> &[UseAmount]),
     /// One series for each mode of group commits.
     CommitMode,
     /// The number of groups of each type and state.

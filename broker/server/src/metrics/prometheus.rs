@@ -212,8 +212,8 @@ impl FamilyWriter<'_> {
                 }
             }
             Source::MemoryUse(read) => {
-                for (usage, value) in read(snapshot) {
-                    self.write_sample(&[core, usage], Some(Integer(*value)));
+                for it in read(snapshot) {
+                    self.write_sample(&[core, &it.name], Some(Integer(it.value)));
                 }
             }
             Source::CommitMode => {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::memory_activity::CoreMemory;
 use cluster::health::Finding;
 use cluster::replication::FollowerLag;
 use cluster::share_partition::Tally;
 use cluster::transactions;
 use protocol::messages::ScrubResponse;
+use protocol::messages::describe_activity_response::CoreMemory;
 use reactor::Load;
 use reactor::stalls::Stall;
 use storage::commit_log::CommitMode;

@@ -2,10 +2,10 @@
 
 use std::rc::Rc;
 
-use client::memory_activity::CoreMemory;
 use cluster::health::Finding;
 use cluster::metadata::NO_LEADER;
 use cluster::quorum::{Leadership, ReplicaStatus, Role};
+use protocol::messages::describe_activity_response::{CoreMemory, UseAmount};
 use reactor::{budget, host};
 use storage::commit_log::CommitLog;
 
@@ -104,9 +104,10 @@ pub(crate) fn core_memory(shard: &Shard) -> CoreMemory {
         ("cached_reads", cache.window_bytes as u64),
         ("cached_indexes", cache.index_bytes as u64),
     ];
+    let amount = |(name, value): (&str, u64)| UseAmount { name: name.to_owned(), value };
     CoreMemory {
-        used_bytes: charged.into_iter().chain(stored).map(|(name, bytes)| (name.to_owned(), bytes)).collect(),
-        waits: Use::ALL.map(|it| (use_name(it).to_owned(), memory.waits(it))).into(),
+        used_bytes: charged.into_iter().chain(stored).map(amount).collect(),
+        waits: Use::ALL.map(|it| amount((use_name(it), memory.waits(it)))).into(),
         cache_hit_bytes: cache.hit_bytes,
         cache_miss_bytes: cache.miss_bytes,
         cache_recent_seconds: cache.tail_age * CACHE_AGING_INTERVAL.as_secs(),

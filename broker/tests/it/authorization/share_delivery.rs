@@ -2,8 +2,11 @@
 
 use std::net::SocketAddr;
 
-use client::share_activity::{ShareActivityRequest, ShareActivityResponse};
-use protocol::messages::{ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse};
+use protocol::messages::describe_activity_request::ShareGroupsQuery;
+use protocol::messages::{
+    DescribeActivityRequest, DescribeActivityResponse, ShareAcknowledgeResponse, ShareFetchRequest,
+    ShareFetchResponse,
+};
 use protocol::records::compression::Codec;
 use test_broker::share_consumer::{ShareConsumer, acknowledgement, opening_fetch, set_start_offsets};
 use test_support::wire::{Wire, batch_of};
@@ -27,6 +30,9 @@ pub(crate) fn probes(admin: &mut Wire, address: SocketAddr) -> Vec<Probe> {
     vec![
         probe::<_, ShareFetchResponse>(2, fetch),
         Probe { api: "ShareAcknowledge", send: Box::new(acknowledge) },
-        probe::<_, ShareActivityResponse>(0, |_| ShareActivityRequest::default()),
+        probe::<_, DescribeActivityResponse>(0, |_| DescribeActivityRequest {
+            share_groups: Some(ShareGroupsQuery::default()),
+            ..Default::default()
+        }),
     ]
 }

@@ -21,10 +21,17 @@ pub(super) fn print(out: &mut String, message: &Message, s: &Struct, function: &
         let assign = format!("it.{} = {};", field_name(field), value(message, field));
         line(&mut body, 2, &when(condition(field.versions, s.versions), &assign));
     }
-    tags(&mut body, message, s);
+    if !message.is_bare(s) {
+        tags(&mut body, message, s);
+    }
     line(&mut body, 2, "Ok(it)");
     let version = if uses_version(&body) { "version" } else { "_version" };
-    line(out, 1, &format!("{function}(r: &mut Reader<'_>, {version}: i16) -> Result<Self, DecodeError> {{"));
+    let r = if body.contains("r.") || body.contains("(r,") { "r" } else { "_r" };
+    line(
+        out,
+        1,
+        &format!("{function}({r}: &mut Reader<'_>, {version}: i16) -> Result<Self, DecodeError> {{"),
+    );
     out.push_str(&body);
     line(out, 1, "}");
 }
@@ -65,7 +72,11 @@ fn tags(out: &mut String, message: &Message, s: &Struct) {
         let guard = condition(field.versions, s.versions.intersect(message.flexible));
         let guard = guard.map(|guard| format!(" if {guard}")).unwrap_or_default();
         let assign = format!("it.{} = {}", field_name(field), value(message, field));
-        line(out, depth + 2, &format!("({tag}, _){guard} => {assign},"));
+        line(
+            out,
+            depth + 2,
+            &format!("({tag}, {}){guard} => {assign},", if field.is_bare { "bytes" } else { "_" }),
+        );
     }
     line(out, depth + 2, "(_, bytes) => r.skip(bytes)?,");
     line(out, depth + 1, "}");
@@ -97,6 +108,7 @@ fn value_where(message: &Message, field: &Field, versions: Versions, nullable: b
         let element = match &field.base {
             Base::Bool => "Reader::bool".to_owned(),
             Base::Number(name) => format!("Reader::{name}"),
+            Base::Varlong => "Reader::unsigned_varlong".to_owned(),
             Base::Uuid => "Reader::uuid".to_owned(),
             Base::String => format!("|r| r.string({flexible})"),
             Base::Bytes => format!("|r| r.bytes({flexible})"),
@@ -108,11 +120,17 @@ fn value_where(message: &Message, field: &Field, versions: Versions, nullable: b
     match &field.base {
         Base::Bool => "r.bool()?".to_owned(),
         Base::Number(name) => format!("r.{name}()?"),
+        Base::Varlong => "r.unsigned_varlong()?".to_owned(),
         Base::Uuid => "r.uuid()?".to_owned(),
         Base::String => format!("r.{prefix}string({flexible})?"),
         Base::Bytes => format!("r.{prefix}bytes({flexible})?"),
+        Base::Struct(name) if field.is_bare && field.tag.is_some() => {
+            let read = format!("{name}::read(&mut Reader::new(r.take(bytes)?), version)");
+            // The sender of a request may use the tag for something else.
+            if message.name.ends_with("Request") { format!("{read}.ok()") } else { format!("Some({read}?)") }
+        }
         Base::Struct(name) if nullable => {
-            let is_present = if field.tag.is_some() { "is_present_tagged" } else { "is_present" };
+            let is_present = if field.has_bool_marker { "is_present_tagged" } else { "is_present" };
             format!("if r.{is_present}()? {{ Some({name}::read(r, version)?) }} else {{ None }}")
         }
         Base::Struct(name) => format!("{name}::read(r, version)?"),

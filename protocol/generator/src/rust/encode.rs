@@ -30,7 +30,9 @@ pub(super) fn print(out: &mut String, message: &Message, s: &Struct, function: &
         }
         line(&mut body, 2, "}");
     }
-    tags(&mut body, message, s)?;
+    if !message.is_bare(s) {
+        tags(&mut body, message, s)?;
+    }
     line(&mut body, 2, "Ok(())");
     let version = if uses_version(&body) { "version" } else { "_version" };
     let writer = if body.contains("w.") || body.contains("(w,") { "w" } else { "_w" };
@@ -106,6 +108,7 @@ fn value(out: &mut String, depth: usize, message: &Message, field: &Field, this:
     let text = match &field.base {
         Base::Bool => format!("w.bool({this});"),
         Base::Number(name) => format!("w.{name}({this});"),
+        Base::Varlong => format!("w.unsigned_varlong({this});"),
         Base::Uuid => format!("w.uuid({this});"),
         Base::String if nullable => format!("w.nullable_string({this}.as_deref(), {flexible})?;"),
         Base::String => format!("w.string(&{this}, {flexible})?;"),
@@ -118,9 +121,10 @@ fn value(out: &mut String, depth: usize, message: &Message, field: &Field, this:
 }
 
 fn nullable_struct(out: &mut String, depth: usize, field: &Field, this: &str) {
-    let presence = if field.tag.is_some() { "w.presence_tagged" } else { "w.presence" };
+    let presence = if field.has_bool_marker { "w.presence_tagged" } else { "w.presence" };
     let presence = format!("{presence}({this}.is_some());");
     match condition(field.nullable, field.versions) {
+        _ if field.is_bare && field.tag.is_some() => {}
         // Versions in which the field is not nullable have no presence marker.
         Some(condition) => line(out, depth, &format!("if {condition} {{ {presence} }}")),
         None => line(out, depth, &presence),
@@ -132,6 +136,7 @@ fn array(out: &mut String, depth: usize, field: &Field, this: &str, flexible: &s
     let element = match &field.base {
         Base::Bool => "w.bool(*it);".to_owned(),
         Base::Number(name) => format!("w.{name}(*it);"),
+        Base::Varlong => "w.unsigned_varlong(*it);".to_owned(),
         Base::Uuid => "w.uuid(*it);".to_owned(),
         Base::String => format!("w.string(it, {flexible})?;"),
         Base::Bytes => format!("w.bytes(it, {flexible})?;"),

@@ -51,7 +51,7 @@ fn visit(out: &mut String, depth: usize, message: &Message, field: &Field, value
 
 fn has_errors(message: &Message, field: &Field) -> bool {
     match &field.base {
-        _ if field.versions.is_empty() => false,
+        _ if field.versions.is_empty() || field.is_bare => false,
         Base::Struct(name) => message.find(name).fields.iter().any(|field| has_errors(message, field)),
         _ => ERROR_FIELDS.contains(&field.name.as_str()),
     }

@@ -7,7 +7,9 @@ pub(super) fn print(out: &mut String, message: &Message, s: &Struct) -> Result<(
     let defaults: Vec<String> = s.fields.iter().map(default).collect::<Result<_, _>>()?;
     let derived = s.fields.iter().zip(&defaults).all(|(field, default)| is_derived_default(field, default));
     let derives = if derived { "Clone, Debug, Default, PartialEq" } else { "Clone, Debug, PartialEq" };
-    line(out, 0, &format!("#[derive({derives})]"));
+    let is_number = |field: &Field| matches!(field.base, Base::Number(_)) && !field.is_array;
+    let copy = if message.is_bare(s) && s.fields.iter().all(is_number) { "Copy, " } else { "" };
+    line(out, 0, &format!("#[derive({copy}{derives})]"));
     if s.fields.is_empty() {
         line(out, 0, &format!("pub struct {} {{}}", s.name));
         return Ok(());
@@ -72,6 +74,7 @@ fn field_type(field: &Field) -> String {
     let mut name = match &field.base {
         Base::Bool => "bool",
         Base::Number(name) => name,
+        Base::Varlong => "u64",
         Base::Uuid => "Uuid",
         Base::String => "String",
         Base::Bytes => "Bytes",
@@ -97,7 +100,7 @@ fn default(field: &Field) -> Result<String, String> {
         (Base::Bool, None) => "false".to_owned(),
         (Base::Bool, Some(value @ ("true" | "false"))) => value.to_owned(),
         (Base::Number("f64"), None) => "0.0".to_owned(),
-        (Base::Number(_), None) => "0".to_owned(),
+        (Base::Number(_) | Base::Varlong, None) => "0".to_owned(),
         (Base::Number("i8" | "i16" | "i32" | "i64"), Some(value)) => integer(value).ok_or_else(bad)?,
         (Base::Uuid, None) => "Uuid::ZERO".to_owned(),
         (Base::String, None | Some("")) => "String::new()".to_owned(),

@@ -75,6 +75,7 @@ pub(crate) fn fetch_request(rng: &mut Rng, version: i16) -> FetchRequest {
     };
     let defaults = FetchRequest::default();
     FetchRequest {
+        pacing: None,
         cluster_id: rng.maybe(Rng::text),
         replica_id: if version < 15 { rng.i32() } else { -1 },
         replica_state: match version {

@@ -88,6 +88,7 @@ pub(crate) fn fetch_request(view: &FetchRequestView<'_>, version: i16) -> FetchR
         topics: topics.collect(),
         forgotten_topics_data: forgotten.collect(),
         rack_id: text(view.rack_id),
+        pacing: view.pacing,
     };
     let forgotten = || request.forgotten_topics_data.iter().flat_map(|topic| &topic.partitions);
     assert_eq!(view.partition_count, request.topics.iter().flat_map(|topic| &topic.partitions).count());

@@ -7,11 +7,10 @@ use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use super::member::{Member, Parked, Protocols};
 use super::{ClassicGroup, State};
 use crate::access::UserGroups;
-use crate::groups::Client;
 use crate::groups::context::DecisionContext;
 use crate::groups::limits::{GROUP_BYTES_MAX, PENDING_MEMBERS_MAX};
 use crate::groups::name::Name;
-use crate::groups::{IncomingRequest, Reply};
+use crate::groups::{Client, IncomingRequest, Reply};
 
 /// How long a new member waits for the others. It cannot send heartbeats before it gets a response, so its
 /// failure would otherwise go unnoticed.

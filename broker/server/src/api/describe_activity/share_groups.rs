@@ -1,11 +1,13 @@
-//! The form of DescribeActivity that reports deliveries to share groups ([`client::share_activity`]).
+//! The form of DescribeActivity that reports deliveries to share groups.
 
 use std::future::ready;
 use std::rc::Rc;
 use std::time::Duration;
 
-use client::share_activity::{ShareActivityRequest, ShareActivityResponse, SharePartitionActivity};
 use cluster::access::{Operation, Resource};
+use protocol::messages::DescribeActivityResponse;
+use protocol::messages::describe_activity_request::ShareGroupsQuery;
+use protocol::messages::describe_activity_response::{ShareGroupsReport, SharePartitionActivity};
 use reactor::host;
 use reactor::timeout::with_deadline;
 
@@ -23,7 +25,7 @@ pub(super) fn respond(
     shard: &Rc<Shard>,
     caller: &Caller,
     header: Header,
-    request: ShareActivityRequest,
+    request: ShareGroupsQuery,
 ) -> Reply {
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
@@ -35,15 +37,16 @@ pub(super) fn respond(
                 .on(core, move |it: &Rc<Deliveries>| Box::pin(ready(it.activity(group.as_deref()))))
         };
         let deadline_ns = host().now_ns() + CORE_TIMEOUT.as_nanos() as u64;
-        let (mut partitions, mut steps) = (Vec::new(), Steps::default());
+        let (mut partitions, mut steps) = (Vec::<SharePartitionActivity>::new(), Steps::default());
         for report in Vec::from_iter((0..shard.context.cores).map(query)) {
             for activity in with_deadline(deadline_ns, report).await.unwrap_or_default() {
                 partitions.extend(describe(&shard, shard.auth.permissions(&caller, header.key), activity));
                 steps.advance(1).await;
             }
         }
-        partitions.sort();
-        header.reply(&ShareActivityResponse { partitions })
+        partitions.sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));
+        let share_groups = Some(ShareGroupsReport { partitions });
+        header.reply(&DescribeActivityResponse { share_groups, ..Default::default() })
     }))
 }
 

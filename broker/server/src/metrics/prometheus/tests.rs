@@ -1,11 +1,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::memory_activity::CoreMemory;
 use cluster::health::{Cause, Finding};
 use cluster::quota::{Holder, QuotaType};
 use cluster::replication::FollowerLag;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
+use protocol::messages::describe_activity_response::{CoreMemory, UseAmount};
 use protocol::messages::describe_tiering_response::TieredPartition;
 use storage::disk::Space;
 use storage::log::Flushed;
@@ -184,7 +184,7 @@ fn busy_snapshot() -> Snapshot {
         ..TieredPartition::default()
     };
     let tier = Some(TierGauges::new(vec![tiered], vec![("copy", 1)], 0));
-    let by_use = vec![("fetch".to_owned(), 6)];
+    let by_use = vec![UseAmount { name: "fetch".to_owned(), value: 6 }];
     let memory = CoreMemory { used_bytes: by_use.clone(), waits: by_use, ..CoreMemory::default() };
     let mut replicas = ReplicaCounts::default();
     replicas.lags.include_follower(2, FollowerLag { records: 8, time_ms: 9 });

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use client::peer::{Peer, PeerError};
 use config::replication::Replication;
 use protocol::api_key::ApiKey;
-use protocol::fetch::pipelining::ReplicaFetchRequest;
+use protocol::messages::FetchRequest;
 use reactor::host;
 use reactor::timeout::Timer;
 use storage::log::Durable;
@@ -126,17 +126,13 @@ impl Link {
             || (self.has_news && may_report(window, self.announced_window, self.in_flight(), writes))
     }
 
-    pub(super) async fn send(
-        &mut self,
-        request: &ReplicaFetchRequest,
-        timeout: Duration,
-    ) -> Result<(), PeerError> {
+    pub(super) async fn send(&mut self, request: &FetchRequest, timeout: Duration) -> Result<(), PeerError> {
         let now_ns = host().now_ns();
         if self.in_flight() == 0 {
             self.waiting_since_ns = now_ns;
         }
         self.sent_ns.push_back(now_ns);
-        let due_ns = now_ns + u64::from(request.untagged.max_wait_ms.unsigned_abs()) * 1_000_000;
+        let due_ns = now_ns + u64::from(request.max_wait_ms.unsigned_abs()) * 1_000_000;
         self.response_due_ns = due_ns + 2 * self.window.round_trip_ns();
         self.announced_window = request.pacing.map_or(0, |it| usize::from(it.window));
         self.has_news = false;

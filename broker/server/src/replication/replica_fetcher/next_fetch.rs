@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use protocol::fetch::pipelining::ReplicaFetchRequest;
+use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::ReplicaState;
 use reactor::host;
 
@@ -102,23 +102,20 @@ impl Replication {
                 || self.readiness.is_shutting_down() && !partition.is_in_isr())
     }
 
-    pub(super) fn next_request(&self, fetcher: &ReplicaFetcher, link: &mut Link) -> ReplicaFetchRequest {
+    pub(super) fn next_request(&self, fetcher: &ReplicaFetcher, link: &mut Link) -> FetchRequest {
         let (config, pacing) = (&self.context.config, link.window.pacing());
         let is_small = fetcher.lane == Lane::Backlog && (pacing.window > 1 || !link.session.is_incremental());
-        let mut untagged = link.session.request(&config.replication);
+        let mut request = link.session.request(&config.replication);
         let wait = fetcher.pace(config.replication.fetch_wait_max);
-        untagged.max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+        request.max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
         if is_small {
-            untagged.max_bytes =
-                untagged.max_bytes.min(BACKLOG_RESPONSE_BYTES.max(config.replication.fetch_max_bytes));
+            request.max_bytes =
+                request.max_bytes.min(BACKLOG_RESPONSE_BYTES.max(config.replication.fetch_max_bytes));
         }
-        let replica_state =
+        request.replica_state =
             ReplicaState { replica_id: config.node_id, replica_epoch: self.context.broker_epoch() };
-        ReplicaFetchRequest {
-            untagged,
-            replica_state,
-            pacing: config.pipelined_replication.then_some(pacing),
-        }
+        request.pacing = config.pipelined_replication.then_some(pacing);
+        request
     }
 
     /// Prepares the changed partitions that have no position to report.
