@@ -20,7 +20,6 @@ pub(super) fn offsets(record: &Record<'_>, part: Part) -> Result<Content, String
         CoordinatorRecord::Group(record) => group(&record, part),
         CoordinatorRecord::Share(record) => share(&record, part),
         CoordinatorRecord::Streams(record) => streams(&record, part),
-        _ => Err(UNKNOWN.to_owned()),
     }
 }
 
@@ -36,7 +35,6 @@ pub(super) fn share_state(record: &Record<'_>, part: Part) -> Result<Content, St
         ShareStateRecord::Tombstone(key) => {
             select(&KeyedRecord::<_, ShareSnapshotValue>::tombstone(key), part)
         }
-        _ => Err(UNKNOWN.to_owned()),
     }
 }
 
@@ -66,7 +64,6 @@ fn share(record: &ShareRecord, part: Part) -> Result<Content, String> {
         ShareRecord::TargetAssignment(it) => select(it, part),
         ShareRecord::CurrentAssignment(it) => select(it, part),
         ShareRecord::StatePartitions(it) => select(it, part),
-        _ => Err(UNKNOWN.to_owned()),
     }
 }
 
@@ -78,7 +75,6 @@ fn streams(record: &StreamsRecord, part: Part) -> Result<Content, String> {
         StreamsRecord::TargetAssignment(it) => select(it, part),
         StreamsRecord::CurrentAssignment(it) => select(it, part),
         StreamsRecord::Topology(it) => select(it, part),
-        _ => Err(UNKNOWN.to_owned()),
     }
 }
 
