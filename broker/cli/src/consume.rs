@@ -7,9 +7,9 @@ use client::admin::Isolation;
 use client::deserializer::Deserializer;
 use client::expression::Expression;
 use client::group::{GroupSession, MemberSettings};
-use cluster::units::parse_duration;
 use schema::Notation;
 use schema::framing::Part;
+use settings::units::parse_duration;
 
 use self::bounds::{Bound, Bounds, Start};
 use self::consumer::{Consumer, Settings};

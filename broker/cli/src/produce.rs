@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use client::producer::{ALL_IN_SYNC_REPLICAS, ProducerSettings};
-use cluster::units::parse_bytes;
 use protocol::records::compression::Codec;
+use settings::units::parse_bytes;
 
 use self::encoding::{Encoders, SchemaOptions};
 use self::input::Input;

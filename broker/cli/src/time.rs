@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub use client::time::{now_ms, parse_time};
-use cluster::units::parse_duration;
+use settings::units::parse_duration;
 
 /// Parses the time of a change that cannot be undone.
 pub(crate) fn past_time(text: &str) -> Result<i64, String> {

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use client::Client;
 use client::error::ClientError;
 use cluster::access::Principal;
-use cluster::units::parse_duration;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_delegation_token_response::DescribedDelegationToken;
 use serde::Serialize;
+use settings::units::parse_duration;
 
 use crate::brokers::Brokers;
 use crate::consent::Consent;

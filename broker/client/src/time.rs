@@ -1,11 +1,11 @@
 //! Points in time as people type them: `2026-12-26 10:00`, `10m ago`, `1766743200000`. Durations and sizes
-//! are in `cluster::units`.
+//! are in `settings::units`.
 #![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may read the clock")]
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, Timelike};
-use cluster::units::parse_duration;
+use settings::units::parse_duration;
 use tz::TimeZone;
 
 const EXPECTED: &str = "expected a time such as 2026-12-26, \"2026-12-26 10:00\", 2026-12-26T10:00:00Z, \

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
+use settings::live_settings::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
+
 use crate::controller::Controller;
-use crate::live_settings::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
 use crate::machine::{Decision, Uptime};
 use crate::metadata::{Broker, Image, MetadataRecord, NO_LEADER, Partition, ResourceKind};
 

@@ -10,10 +10,10 @@ use protocol::crc32c::crc32c;
 use protocol::ids::Uuid;
 pub use settings::client_metrics::{CLIENT_METRICS_SETTINGS, find};
 use settings::client_metrics::{INTERVAL_MS, MATCH, METRICS};
+use settings::setting::{InvalidValue, Value};
 
 use crate::groups::subscription::TopicPattern as Pattern;
 use crate::metadata::Overrides;
-use crate::setting::{InvalidValue, Value};
 
 /// The valid push intervals.
 pub const INTERVALS_MS: RangeInclusive<i32> = 100..=3_600_000;

@@ -4,10 +4,10 @@ use settings::group_settings::{DEAD_LETTER_TOPIC, RACK_TAGS, bounded, effective,
 pub use settings::group_settings::{
     GROUP_SETTINGS, GroupSetting, bounds, check, check_default, find, unsupported_value_error,
 };
+use settings::setting::{InvalidValue, reset_duration_ms};
 
 use crate::metadata::features::{DEAD_LETTERS_SINCE, SHARE_VERSION, STREAMS_VERSION};
 use crate::metadata::{Image, Layers, Overrides};
-use crate::setting::{InvalidValue, reset_duration_ms};
 
 /// A broker's static settings for share groups and streams groups.
 #[derive(Clone, Debug, PartialEq)]

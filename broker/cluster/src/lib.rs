@@ -18,7 +18,7 @@
 //! - [`transactions`]: the transaction coordinator.
 //! - [`group_settings`] and [`client_metrics`]: the effective configs of groups, and metrics subscriptions.
 //!
-//! The crate `settings` declares all settings. Those that are stored in the metadata are re-exported here.
+//! The crate `settings` declares all settings.
 
 pub mod access;
 pub mod balance;
@@ -40,5 +40,3 @@ pub mod share_partition;
 pub mod share_state;
 pub mod transactions;
 pub mod write_caching;
-
-pub use settings::{live_settings, setting, tiering_settings, topic_settings, units};

@@ -19,13 +19,13 @@ use protocol::messages::{
     ConfigRecord, FeatureLevelRecord, ProducerIdsRecord, RegisterBrokerRecord, RegisterControllerRecord,
 };
 
-pub use crate::topic_settings::{CompressionType, TimestampType, TopicConfig};
 pub use brokers::{Broker, Endpoint, SecurityProtocol};
 pub use configs::{Configs, DescribedConfig, Layers, Overrides, ResourceKind, Source};
 pub(crate) use metadata_version::{DIRECTORIES_SINCE, NETWORKS_SINCE};
 pub use metadata_version::{METADATA_VERSION_MAX, METADATA_VERSION_MIN};
 pub use record::{MetadataRecord, RecordError};
 pub use security::Security;
+pub use settings::topic_settings::{CompressionType, TimestampType, TopicConfig};
 pub use topics::{Brokers, NO_LEADER, Partition, Topic, Topics};
 
 /// The cluster as of one offset of the metadata log.

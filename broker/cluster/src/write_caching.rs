@@ -2,8 +2,9 @@
 //!
 //! A broker that ignores the config is only slower, so unlike schema validation it needs no feature.
 
+use settings::topic_settings::WRITE_CACHING;
+
 use crate::metadata::Overrides;
-use crate::topic_settings::WRITE_CACHING;
 
 /// Redpanda's defaults. `flush.ms` and `flush.messages` can only tighten them.
 pub const AGE_MS_MAX: i64 = 100;

@@ -67,8 +67,7 @@ use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::CreatableTopic;
 use reactor::{CorePlan, Plan};
 pub use settings::choices::{AuditLog, Durability};
-use settings::own_settings;
-pub use settings::{broker_settings, keys};
+use settings::{broker_settings, keys, own_settings};
 
 pub use dynamic::{DynamicSettings, LogCleaner};
 pub use failover::Failover;

@@ -7,13 +7,13 @@ use std::rc::Rc;
 
 use cluster::controller::{ApiError, CreateTopics, is_internal_topic};
 use cluster::share_state::SHARE_STATE_TOPIC;
-use config::keys::{DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use reactor::host;
+use settings::keys::{DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS};
 use storage::disk::{Class, LocalFuture};
 use storage::wait::Notifier;
 use tiering::metadata::METADATA_TOPIC;

@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
 use cluster::controller::{AlterConfigs, ApiError, Outcomes, ResourceChanges};
-use cluster::live_settings::CORDONED_LOG_DIRS;
 use cluster::metadata::{Image, ResourceKind};
 use protocol::error_code::ErrorCode;
+use settings::live_settings::CORDONED_LOG_DIRS;
 use storage::disk::LocalFuture;
 
 use crate::auth::authorization::{Permissions, denial_message};

@@ -6,8 +6,7 @@
 //! - [`topic_settings`], [`group_settings`] and [`client_metrics`] are the configs of those resources, and
 //!   [`layers`] resolves their effective values.
 //!
-//! The crate `config` reads a broker's files, variables and flags. What `cluster` re-exports from here is
-//! part of its released interface.
+//! The crate `config` reads a broker's files, variables and flags.
 
 pub mod broker_settings;
 pub mod choices;

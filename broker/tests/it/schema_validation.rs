@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use cluster::topic_settings::{RECORD_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY};
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::{
@@ -15,6 +14,7 @@ use protocol::records::compression::Codec;
 use protocol::records::record::Header;
 use schema::framing::Guid;
 use serde_json::{Value, json};
+use settings::topic_settings::{RECORD_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY};
 use test_broker::server::Server;
 use test_support::metrics_page::MetricsPage;
 use test_support::polling::wait_until;

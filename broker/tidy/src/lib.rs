@@ -68,11 +68,23 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/security", "security", &["protocol", "storage", "cluster", "reactor", "json"]),
     ("broker/schema", "schema", &["json"]),
     ("broker/registry", "registry", &["json", "schema"]),
-    ("broker/client", "client", &["protocol", "cluster", "reactor", "json", "security", "schema"]),
+    (
+        "broker/client",
+        "client",
+        &["protocol", "settings", "cluster", "reactor", "json", "security", "schema"],
+    ),
     ("broker/tiering", "tiering", &["protocol", "storage", "json"]),
     ("broker/tuning", "tuning", &["storage", "reactor", "json"]),
-    ("broker/cli", "cli", &["protocol", "cluster", "json", "security", "schema", "client", "tuning"]),
-    ("broker/http", "http-api", &["protocol", "cluster", "json", "security", "schema", "client", "fairness"]),
+    (
+        "broker/cli",
+        "cli",
+        &["protocol", "settings", "cluster", "json", "security", "schema", "client", "tuning"],
+    ),
+    (
+        "broker/http",
+        "http-api",
+        &["protocol", "settings", "cluster", "json", "security", "schema", "client", "fairness"],
+    ),
     (
         "broker/config",
         "config",
@@ -82,16 +94,16 @@ const CRATES: &[(&str, &str, &[&str])] = &[
         "broker/server",
         "server",
         &[
-            "protocol", "storage", "cluster", "reactor", "security", "schema", "registry", "client", "json",
-            "tiering", "config", "fairness",
+            "protocol", "storage", "settings", "cluster", "reactor", "security", "schema", "registry",
+            "client", "json", "tiering", "config", "fairness",
         ],
     ),
     (
         "broker",
         "broker",
         &[
-            "protocol", "storage", "cluster", "reactor", "security", "client", "cli", "http-api", "tiering",
-            "json", "tuning", "config", "server",
+            "protocol", "storage", "settings", "cluster", "reactor", "security", "client", "cli", "http-api",
+            "tiering", "json", "tuning", "config", "server",
         ],
     ),
     ("broker/simulator", "simulator", &["server", "protocol", "storage", "cluster", "reactor", "tiering"]),

@@ -6,8 +6,8 @@ use std::time::Duration;
 use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::admin::survey::Survey;
-use cluster::live_settings::CORDONED_LOG_DIRS;
 use serde::Serialize;
+use settings::live_settings::CORDONED_LOG_DIRS;
 
 use super::moves::{self, Confirmation, Goal, Move, PlanOutput};
 use super::steps::{self, Execution};

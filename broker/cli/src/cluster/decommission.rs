@@ -10,9 +10,9 @@ use client::admin::cluster::{QuorumReplica, TopicPartition};
 use client::admin::survey::Survey;
 use client::admin::{Alteration, Operation, Resource, ResourceKind};
 use client::error::ClientError;
-use cluster::live_settings::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
 use protocol::error_code::ErrorCode;
 use serde::Serialize;
+use settings::live_settings::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
 
 use super::moves::{self, Confirmation, Goal, Move, PlanOutput};
 use super::{balance, format_size, note, steps, throttle, voters};

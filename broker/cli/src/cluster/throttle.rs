@@ -21,7 +21,7 @@ pub(super) struct Throttle {
 
 /// Parses the value of `--throttle`.
 pub(super) fn rate(text: &str) -> Result<u64, String> {
-    match cluster::units::parse_byte_rate(text)? {
+    match settings::units::parse_byte_rate(text)? {
         0 => Err("a throttle of 0 would stop the reassignment".to_owned()),
         rate => Ok(rate),
     }

@@ -1,7 +1,7 @@
 //! `millstream config set` and `unset`.
 
 use client::admin::{Alteration, Operation};
-use cluster::units;
+use settings::units;
 
 use super::{ResourceSelector, connect};
 use crate::brokers::Brokers;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::admin::groups::CommittedOffsets;
 use client::admin::position::Position;
 use client::time::is_compact_date;
-use cluster::units::parse_duration;
+use settings::units::parse_duration;
 
 use super::offsets_file::{self, OffsetsByGroup};
 use crate::failure::Failure;

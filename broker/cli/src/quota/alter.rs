@@ -1,6 +1,6 @@
 //! `millstream quota set` and `remove`.
 
-use cluster::units;
+use settings::units;
 
 use super::{EntitySelector, format_entity};
 use crate::brokers::Brokers;

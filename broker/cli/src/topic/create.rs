@@ -2,13 +2,13 @@
 
 use client::admin::Target;
 use client::error::ClientError;
-use cluster::units::to_plain_value;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use settings::units::to_plain_value;
 
 use super::assignment::Assignment;
 use crate::brokers::Brokers;

@@ -7,10 +7,10 @@ use client::Client;
 use client::admin::log_offsets::available_ranges;
 use client::admin::{self, Resource, ResourceKind, Setting, Topic};
 use client::error::ClientError;
-use cluster::tiering_settings::TOPIC_ENABLE;
-use cluster::topic_settings::WRITE_CACHING;
 use cluster::write_caching::{AGE_MS_MAX, BYTES_MAX};
 use serde::Serialize;
+use settings::tiering_settings::TOPIC_ENABLE;
+use settings::topic_settings::WRITE_CACHING;
 
 use crate::brokers::Brokers;
 use crate::completeness::Completeness;

@@ -7,7 +7,7 @@ use client::admin::IfMissing;
 use client::admin::hanging::{History, objection};
 use client::admin::transactions::OpenTransaction;
 use client::error::ClientError;
-use cluster::units::parse_duration;
+use settings::units::parse_duration;
 
 use crate::completeness::Completeness;
 use crate::failure::{Failure, report_all};

@@ -9,19 +9,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::{ClearElrRecord, ConfigRecord, PartitionChangeRecord};
+use settings::live_settings::CORDONED_LOG_DIRS;
+use settings::setting::{Kind, Setting, has_reference};
+use settings::{live_settings, tiering_settings, topic_settings};
 
 use super::{
     ApiError, Controller, RECORDS_MAX, STRING_BYTES_MAX, TOO_MANY_RECORDS, empty_change, invalid_topic_name,
 };
 use crate::client_metrics::{self, INTERVALS_MS, Subscription};
-use crate::live_settings::CORDONED_LOG_DIRS;
+use crate::group_settings;
 use crate::machine::Decision;
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use crate::metadata::metadata_version::CORDONED_SINCE;
 use crate::metadata::{Image, Layers, MetadataRecord, NO_LEADER, Overrides, ResourceKind};
-use crate::setting::{Kind, Setting, has_reference};
 use crate::write_caching;
-use crate::{group_settings, live_settings, tiering_settings, topic_settings};
 
 /// The resources to change. The reply has one result per resource, in the same order.
 #[derive(Clone, Debug)]

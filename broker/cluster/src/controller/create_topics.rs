@@ -9,6 +9,9 @@ use protocol::messages::create_topics_response::{CreatableTopicConfigs, Creatabl
 use protocol::messages::{
     ClearElrRecord, ConfigRecord, CreateTopicsRequest, CreateTopicsResponse, TopicRecord,
 };
+use settings::setting::Value;
+use settings::tiering_settings;
+use settings::topic_settings::{self, TOPIC_SETTINGS};
 
 use super::topic_name::{CLUSTER_METADATA, collides_with_broker_files, collision_key};
 use super::{
@@ -18,9 +21,6 @@ use crate::machine::Decision;
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use crate::metadata::{Layers, MetadataRecord, Overrides, ResourceKind, Source};
 use crate::quota::Mutations;
-use crate::setting::Value;
-use crate::tiering_settings;
-use crate::topic_settings::{self, TOPIC_SETTINGS};
 use crate::write_caching;
 
 /// The replicas of a new topic in a cluster that grew from a single node, which `cluster grow` gives the others.

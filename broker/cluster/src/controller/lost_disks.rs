@@ -4,6 +4,8 @@
 //! registration. No other offline replica counts as lost, since one that has failed or is corrupt still has
 //! its files.
 
+use settings::tiering_settings::is_tiered;
+
 use super::Controller;
 use super::dir_placement::DirPlacement;
 use super::log_reports::Choice;
@@ -11,7 +13,6 @@ use super::proposal::{Election, Proposal};
 use crate::metadata::features::awaited_disk;
 use crate::metadata::topics::directory;
 use crate::metadata::{Broker, Partition, ResourceKind, Topic};
-use crate::tiering_settings::is_tiered;
 
 /// Leaders rebuild it from the store.
 const TIER_METADATA_TOPIC: &str = "__remote_log_metadata";

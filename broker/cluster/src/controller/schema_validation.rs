@@ -2,11 +2,11 @@
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::BrokerRegistrationRequest;
+use settings::topic_settings::{KEY_VALIDATION, VALUE_VALIDATION};
 
 use super::{ApiError, Controller};
 use crate::metadata::features::{FEATURES, SCHEMA_VALIDATION};
 use crate::metadata::{Overrides, ResourceKind};
-use crate::topic_settings::{KEY_VALIDATION, VALUE_VALIDATION};
 
 impl Controller {
     /// Checks that every broker enforces the validation that a change of a topic's configs enables.

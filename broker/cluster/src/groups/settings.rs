@@ -4,10 +4,11 @@ use core::net::IpAddr;
 
 pub use settings::choices::MigrationPolicy;
 
+use settings::live_settings::ASSIGNMENT_INTERVAL_MS;
+
 use super::Client;
 use crate::access::{Authorizer, ClientIdentity, Operation, Resource};
 use crate::group_settings::GroupDefaults;
-use crate::live_settings::ASSIGNMENT_INTERVAL_MS;
 use crate::metadata::{Image, Overrides, ResourceKind};
 
 /// The broker's settings for all types of group.

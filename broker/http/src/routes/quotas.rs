@@ -1,9 +1,9 @@
 //! The quotas of users, client IDs and IP addresses.
 
 use client::admin::quotas::{CLIENTS, Entity, IPS, Quota, USERS};
-use cluster::units::to_plain_value;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use settings::units::to_plain_value;
 
 use crate::caller::Caller;
 use crate::error::ApiError;

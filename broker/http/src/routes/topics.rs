@@ -1,9 +1,9 @@
 //! Lists, describes, creates and deletes topics.
 
+use ::settings::units::to_plain_value;
 use client::admin::Isolation;
 use client::omissions::OmissionReason;
 use cluster::access::Operation;
-use cluster::units::to_plain_value;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use crate::brokers::{Brokers, Log, find_topic};

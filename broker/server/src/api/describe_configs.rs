@@ -193,7 +193,7 @@ fn config_result(request: &DescribeConfigsRequest, entry: DescribedConfig) -> De
         config_source: entry.source.code(),
         is_sensitive: entry.is_sensitive,
         synonyms: synonyms.map(synonym).collect(),
-        config_type: entry.kind.map_or(0, cluster::setting::Kind::code),
+        config_type: entry.kind.map_or(0, settings::setting::Kind::code),
         // Kafka: loggers always have an empty documentation string, even if none was requested.
         documentation: (request.include_documentation || entry.source == Source::BrokerLogger)
             .then(|| entry.doc.to_owned()),

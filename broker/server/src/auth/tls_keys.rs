@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use config::Listener;
-use config::keys::{SSL_CLIENT_AUTH, SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION};
 use config::values::{Origin, Values};
 use reactor::Pool;
 use reactor::offload::offload_to;
 use security::tls::key::TlsKey;
 use security::tls::settings::{ClientAuth, SslSettings};
 use security::tls::stores::StoreError;
+use settings::keys::{SSL_CLIENT_AUTH, SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION};
 
 use super::Auth;
 

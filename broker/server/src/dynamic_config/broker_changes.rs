@@ -7,11 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::controller::{AlterConfigs, ApiError, ResourceChanges, operation};
-use cluster::live_settings::{self, ALL_LOG_DIRS, CORDONED_LOG_DIRS, split_listener};
 use cluster::metadata::{Image, Overrides, ResourceKind};
-use cluster::setting::SupportLevel;
 use config::values::Values;
-use config::{Config, HTTP, broker_settings, describe};
+use config::{Config, HTTP, describe};
 use protocol::error_code::ErrorCode;
 use reactor::Pool;
 use reactor::offload::offload_to;
@@ -19,6 +17,9 @@ use reactor::timeout::with_timeout;
 use security::tls::certificate::Purpose;
 use security::tls::key::TlsKey;
 use security::tls::stores::{self, StoreError};
+use settings::broker_settings;
+use settings::live_settings::{self, ALL_LOG_DIRS, CORDONED_LOG_DIRS, split_listener};
+use settings::setting::SupportLevel;
 
 use crate::auth::tls_keys::{TRUST_STORES, server_ssl_settings, ssl_settings};
 use crate::context::CoreContext;

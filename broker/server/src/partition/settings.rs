@@ -3,11 +3,11 @@
 use cluster::controller::is_internal_topic;
 use cluster::metadata::{CompressionType, Image, ResourceKind, TimestampType, TopicConfig};
 use cluster::share_state::SHARE_STATE_TOPIC;
-use cluster::tiering_settings::TieringSettings;
 use cluster::write_caching;
 use config::Config;
 use protocol::records::compression::Codec;
 use protocol::records::produced::Rules;
+use settings::tiering_settings::TieringSettings;
 use storage::log::{CacheLimits, Durability, LogConfig};
 use storage::retention::Limits;
 use tiering::metadata::METADATA_TOPIC;

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use cluster::controller::CordonDirs;
-use cluster::live_settings::{self, ALL_LOG_DIRS};
 use cluster::metadata::metadata_version::CORDONED_SINCE;
+use settings::live_settings::{self, ALL_LOG_DIRS};
 
 use super::Replication;
 

@@ -8,12 +8,10 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use cluster::group_settings::DeadLetterQueue;
-use cluster::live_settings::{self, DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_PREFIX};
 use cluster::metadata::ResourceKind;
 use cluster::metadata::features::{DEAD_LETTERS_SINCE, SHARE_VERSION};
 use cluster::share_partition::DeadLetterRange;
 use cluster::share_state::ShareKey;
-use cluster::topic_settings::ACCEPTS_DEAD_LETTERS;
 use protocol::backoff::Backoff;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopicConfig;
@@ -21,6 +19,8 @@ use reactor::log_limit::CauseLimit;
 use reactor::offload::offload_to;
 use reactor::timeout::with_deadline;
 use reactor::{Pool, host};
+use settings::live_settings::{self, DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_PREFIX};
+use settings::topic_settings::ACCEPTS_DEAD_LETTERS;
 
 use crate::auto_creation::{AutoCreation, default_topic};
 use crate::broker_connections::{BrokerConnections, Lane};

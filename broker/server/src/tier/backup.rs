@@ -12,11 +12,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::tiering_settings::is_tiered;
 use config::groups::OFFSETS_TOPIC;
 use config::schema_registry::SCHEMAS_TOPIC;
 use reactor::offload::offload_to;
 use reactor::{Pool, host};
+use settings::tiering_settings::is_tiered;
 use storage::disk::Class;
 use tiering::backup::{Descent, Lineage, Revision, Subject};
 use tiering::metadata::METADATA_TOPIC;

@@ -10,11 +10,11 @@ use std::iter::once;
 
 use bytes::Bytes;
 use cluster::balance::{THROTTLED_RATES, THROTTLED_REPLICAS};
-use cluster::live_settings;
 use cluster::metadata::{Image, MetadataRecord, ResourceKind};
 use config::{Config, groups_claims};
 use protocol::messages::ConfigRecord;
 use serde::{Deserialize, Serialize};
+use settings::live_settings;
 use tiering::backup::{Backup, BackupKey, Revision};
 
 pub struct ClusterBackup {

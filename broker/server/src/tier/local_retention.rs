@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::metadata::ResourceKind;
-use cluster::tiering_settings::is_tiered;
 use reactor::host;
+use settings::tiering_settings::is_tiered;
 use storage::Error;
 use storage::disk::Class;
 use storage::retention::deletable_segments;

@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::metadata::ResourceKind;
-use cluster::tiering_settings::is_tiered;
 use protocol::ids::Uuid;
 use protocol::messages::describe_tiering_response::TieredPartition;
 use reactor::host;
+use settings::tiering_settings::is_tiered;
 use storage::data_dir::partition_dir_name;
 use storage::disk::Class;
 use storage::leader_epochs::LeaderEpochs;

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cluster::tiering_settings::TieringSettings;
 use protocol::ids::Uuid;
 use reactor::host;
+use settings::tiering_settings::TieringSettings;
 use storage::disk::Class;
 use tiering::backup::{Subject, mark_deleted};
 use tiering::metadata::RemoteLog;

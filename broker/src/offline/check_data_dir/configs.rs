@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use cluster::metadata::{Image, Overrides, ResourceKind};
-use cluster::setting::{Setting, SupportLevel, Validator, has_reference};
-use cluster::{client_metrics, group_settings, live_settings, topic_settings};
-use config::broker_settings;
+use cluster::{client_metrics, group_settings};
+use settings::broker_settings;
+use settings::setting::{Setting, SupportLevel, Validator, has_reference};
+use settings::{live_settings, topic_settings};
 
 /// `file` has the settings of the node's `server.properties`, if it was given.
 pub(super) fn notes(image: &Image, node_id: i32, file: Option<&Overrides>) -> Vec<String> {

@@ -7,8 +7,8 @@ use cluster::cluster_id;
 use cluster::data_dirs::{self, DataDir, MetadataLog, Owner};
 use cluster::metadata::features::FEATURES;
 use cluster::metadata::{Image, ResourceKind};
-use cluster::tiering_settings::is_tiered;
 use protocol::ids::Uuid;
+use settings::tiering_settings::is_tiered;
 
 use super::directory::{Directory, Identity, PartitionDir};
 use super::groups::Groups;

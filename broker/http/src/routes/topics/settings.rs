@@ -1,7 +1,7 @@
 //! Lists and changes the settings of a topic.
 
 use client::admin::{Alteration, Operation, Resource, ResourceKind, Setting};
-use cluster::units::to_plain_value;
+use settings::units::to_plain_value;
 
 use super::model::{ChangeSettings, ChangedSettings, ListSettings, TopicSetting};
 use crate::brokers::find_topic;

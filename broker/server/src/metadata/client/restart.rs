@@ -7,13 +7,13 @@ use client::admin::cluster::describe_quorum_request;
 use cluster::metadata::{Image, NO_LEADER};
 use cluster::quorum::{Request, Response};
 use cluster::restart::{self, OBSERVATION_TIME_MAX, PartitionState, QuorumObservation};
-use cluster::topic_settings;
 use config::Config;
 use protocol::error_code::ErrorCode;
 use protocol::messages::DescribeQuorumResponse;
 use protocol::messages::describe_quorum_response::PartitionData;
 use reactor::host;
 use reactor::timeout::with_timeout;
+use settings::topic_settings;
 
 use super::ControllerClient;
 use crate::metadata::MetadataFeed;

@@ -1,11 +1,11 @@
 //! What a topic's configs require of its records.
 
 use cluster::metadata::Overrides;
-use cluster::topic_settings::{
+use schema::framing::{Part, SubjectStrategy};
+use settings::topic_settings::{
     KEY_VALIDATION, RECORD_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY, TopicSetting, VALUE_VALIDATION,
     ValidationSettings,
 };
-use schema::framing::{Part, SubjectStrategy};
 
 /// What is required of either keys or values.
 #[derive(Debug)]

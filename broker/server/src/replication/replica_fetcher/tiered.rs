@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use cluster::metadata::{Image, ResourceKind};
-use cluster::tiering_settings::is_tiered;
 use protocol::ids::Uuid;
 use reactor::log_limit::LogBudget;
+use settings::tiering_settings::is_tiered;
 
 #[derive(Default)]
 pub(super) struct TieredTopics {

@@ -1,13 +1,13 @@
 //! Derives a setting's values and their sources from DescribeConfigs entries, whether a broker returned them
 //! or they were built from a file.
 
-use cluster::live_settings::LISTENER_PREFIX;
 use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::{DescribedConfig, Layers, Overrides, Source};
-use cluster::topic_settings::TopicSetting;
 use config::definition::{Definition, Scope};
 use config::describe::origins;
 use serde::Serialize;
+use settings::live_settings::LISTENER_PREFIX;
+use settings::topic_settings::TopicSetting;
 
 /// What is known about one broker.
 #[derive(Default)]

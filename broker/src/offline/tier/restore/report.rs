@@ -7,10 +7,10 @@ use cli::failure::Failure;
 use cli::output::{Output, Table, count, format_time};
 use cluster::controller::is_internal_topic;
 use cluster::metadata::{Image, ResourceKind, Topic};
-use cluster::tiering_settings::is_tiered;
 use config::groups::OFFSETS_TOPIC;
 use config::schema_registry::SCHEMAS_TOPIC;
 use server::tier::cluster_backup::Authorization;
+use settings::tiering_settings::is_tiered;
 use tiering::metadata::METADATA_TOPIC;
 use tiering::restore::RestoredPartition;
 

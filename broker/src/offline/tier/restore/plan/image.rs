@@ -2,12 +2,12 @@
 
 use cluster::metadata::features::{FEATURES, level_record};
 use cluster::metadata::{ApplyError, Image, MetadataRecord, Overrides, ResourceKind, bootstrap};
-use cluster::tiering_settings::{TOPIC_ENABLE, is_tiered};
 use protocol::ids::Uuid;
 use protocol::messages::{
     ConfigRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord, TopicRecord,
 };
 use server::tier::cluster_backup::ClusterBackup;
+use settings::tiering_settings::{TOPIC_ENABLE, is_tiered};
 
 use super::Target;
 use super::selection::{Candidate, Selection};
