@@ -89,7 +89,7 @@ fn any_acl_on_a_resource_disables_default_allow() {
         groups: &UserGroups::None,
         address: "1.2.3.4".parse().unwrap(),
     };
-    let decide = |with| open.decide(&acls, caller, Operation::Read, with);
+    let decide = |with| open.authorize(&acls, caller, Operation::Read, with);
     assert_eq!(decide(Resource::topic("b")), Rule::DefaultAllow);
     assert_eq!(decide(Resource::topic("ab")), Rule::DefaultDeny);
     assert_eq!(decide(Resource::group("g")), Rule::DefaultDeny);

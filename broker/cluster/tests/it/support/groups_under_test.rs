@@ -185,7 +185,6 @@ impl GroupsUnderTest {
                 CoordinatorRecord::Group(record) => format::record(record, &self.image),
                 CoordinatorRecord::Share(record) => share::record(record, &self.image),
                 CoordinatorRecord::Streams(record) => streams::record(record),
-                other => panic!("no format for {other:?}"),
             };
             lines.push(format!("+ {text}"));
             self.history.push(record);
@@ -204,7 +203,6 @@ impl GroupsUnderTest {
                 }
                 CoordinatorReply::Share(reply) => share::reply(reply, &self.image),
                 CoordinatorReply::Streams(reply) => streams::reply(reply),
-                other => panic!("no format for {other:?}"),
             };
             lines.extend(reply_lines.into_iter().map(|line| format!("{client_id} {line}")));
         }

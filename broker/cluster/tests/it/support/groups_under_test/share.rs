@@ -191,7 +191,6 @@ pub(super) fn record(record: &ShareRecord, image: &Image) -> String {
                 format!("initializing={initializing} initialized={initialized} deleting={deleting:?}")
             })
         }
-        other => panic!("no format for {other:?}"),
     }
 }
 

@@ -155,7 +155,6 @@ pub(super) fn record(record: &StreamsRecord) -> String {
             let key = [&*entry.key.group_id, &entry.key.member_id];
             format_keyed("streams-has", &key, entry.value.as_ref(), current_assignment)
         }
-        other => panic!("no format for {other:?}"),
     }
 }
 
@@ -183,7 +182,6 @@ pub(super) fn reply(reply: &StreamsReply) -> Vec<String> {
     match reply {
         StreamsReply::Heartbeat(reply) => heartbeat(reply),
         StreamsReply::Describe(group) => described(group),
-        other => panic!("no format for {other:?}"),
     }
 }
 
