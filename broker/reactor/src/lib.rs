@@ -9,13 +9,11 @@
 mod affinity;
 mod blocking;
 pub mod budget;
-#[doc(hidden)]
 pub mod buffers;
 mod busy;
 mod bytes_pool;
 pub mod cgroup;
 mod clock;
-mod compat;
 mod core_context;
 mod dir_ops;
 mod discards;
@@ -43,10 +41,8 @@ pub mod topology;
 
 pub use affinity::Affinity;
 pub use bytes_pool::BytesPool;
-pub use compat::root::*;
 pub use host::{Conn, Host, Job, Listener, Load, Message, Pool, Socket, Stream, host, recent_ns};
 pub use limits::Memlock;
-#[doc(hidden)]
 pub use mimalloc::MiMalloc as Allocator;
 pub use plan::Hardware;
 pub use plan::Layout;

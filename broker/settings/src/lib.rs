@@ -6,13 +6,11 @@
 //! - [`topic_settings`], [`group_settings`] and [`client_metrics`] are the configs of those resources, and
 //!   [`layers`] resolves their effective values.
 //!
-//! The crate `config` reads a broker's files, variables and flags. What `cluster` re-exports from here is
-//! part of its released interface.
+//! The crate `config` reads a broker's files, variables and flags.
 
 pub mod broker_settings;
 pub mod choices;
 pub mod client_metrics;
-mod compat;
 pub mod group_settings;
 pub mod keys;
 pub mod layers;

@@ -41,7 +41,6 @@ pub struct FetchRequestView<'a> {
     /// The number of partitions in all topics; a partition listed twice counts twice.
     pub partition_count: usize,
     pub forgotten_partition_count: usize,
-    #[doc(hidden)]
     pub pacing: Option<Pacing>,
     topics: FetchTopics<'a>,
     forgotten: ForgottenTopics<'a>,
@@ -129,7 +128,7 @@ impl<'a> FetchRequestView<'a> {
                     r.skip_tags()?;
                 }
                 // Another implementation may use the tag for something else.
-                (pipelining::TAG, bytes) => self.pacing = Pacing::read(r.take(bytes)?).ok(),
+                (pipelining::TAG, bytes) => self.pacing = pipelining::read_pacing(r.take(bytes)?).ok(),
                 (_, bytes) => r.skip(bytes)?,
             }
         }

@@ -3,7 +3,7 @@
 
 use protocol::messages::{
     CreateTopicsRequest, DescribeConfigsRequest, FetchRequest, FindCoordinatorRequest, Message,
-    MetadataRequest, OffsetFetchResponse, ProduceRequest,
+    MetadataRequest, OffsetFetchResponse, ProduceRequest, create_topics_request, offset_fetch_response,
 };
 use protocol::primitives::{DecodeError, Reader, Writer};
 use test_support::allocations::cost_of;
@@ -180,7 +180,7 @@ fn many_tiny_elements_exceed_the_budget() {
 #[ignore = "slow"]
 fn large_valid_messages_fit_the_budget() {
     let mut request = CreateTopicsRequest::default();
-    request.topics.resize_with(10_000, || protocol::messages::create_topics_request::CreatableTopic {
+    request.topics.resize_with(10_000, || create_topics_request::CreatableTopic {
         name: "orders".to_owned(),
         num_partitions: 3,
         replication_factor: -1,
@@ -190,11 +190,9 @@ fn large_valid_messages_fit_the_budget() {
     assert_eq!(decode_within_bounds::<CreateTopicsRequest>(&bytes, 7), Ok(request));
 
     let mut response = OffsetFetchResponse::default();
-    response.topics.resize_with(100, || {
-        protocol::messages::offset_fetch_response::OffsetFetchResponseTopic {
-            name: "t".to_owned(),
-            partitions: vec![Default::default(); 1000],
-        }
+    response.topics.resize_with(100, || offset_fetch_response::OffsetFetchResponseTopic {
+        name: "t".to_owned(),
+        partitions: vec![Default::default(); 1000],
     });
     for version in 1..=7 {
         let bytes = response.to_bytes(version).unwrap();

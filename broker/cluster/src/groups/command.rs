@@ -26,6 +26,8 @@ pub struct Client {
     pub host: String,
     /// The principal for authorization. It is not written to the log.
     pub principal: Arc<Principal>,
+    /// The principal's groups, to authorize the topics of a regex. They are not written either.
+    pub user_groups: UserGroups,
 }
 
 /// A request with its context. It gets exactly one reply, possibly from a later command.
@@ -42,33 +44,17 @@ pub struct IncomingRequest<Request> {
 /// A request to the groups of one partition. A request for several groups is split into one command per
 /// group.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum CoordinatorCommand {
     Group(Command),
     Share(ShareCommand),
     Streams(StreamsCommand),
-    /// Like `Group`, with the groups of the client's user. [`Client`] is released, and cannot gain a field.
-    #[doc(hidden)]
-    WithUserGroups(Command, UserGroups),
 }
 
 impl CoordinatorCommand {
-    /// Adds the groups of the client's user if the coordinator may need them, to authorize a regex's topics.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_user_groups(self, user_groups: UserGroups) -> Self {
-        match self {
-            Self::Group(command @ Command::ConsumerGroupHeartbeat(_)) => {
-                Self::WithUserGroups(command, user_groups)
-            }
-            other => other,
-        }
-    }
-
     /// The group that a client's request addresses, if it addresses exactly one.
     pub(super) fn group(&self) -> Option<&str> {
         match self {
-            Self::Group(command) | Self::WithUserGroups(command, _) => command.group(),
+            Self::Group(command) => command.group(),
             Self::Share(command) => command.group(),
             Self::Streams(command) => Some(command.group()),
         }
@@ -77,7 +63,6 @@ impl CoordinatorCommand {
 
 /// The reply to the command of the same name.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum CoordinatorReply {
     Group(Reply),
     Share(ShareReply),
@@ -208,7 +193,6 @@ pub type TicketReply = crate::machine::TicketReply<Reply>;
 
 /// A command for share groups. The caller has already removed unauthorized topics.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum ShareCommand {
     Heartbeat(IncomingRequest<ShareGroupHeartbeatRequest>),
     Describe(IncomingRequest<String>),
@@ -247,7 +231,6 @@ impl ShareCommand {
 
 /// The reply to the command of the same name.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum ShareReply {
     Heartbeat(ShareGroupHeartbeatResponse),
     Describe(share_group_describe_response::DescribedGroup),
@@ -284,7 +267,6 @@ pub struct StateChangeOutcome {
 
 /// A command for streams groups.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum StreamsCommand {
     Heartbeat(IncomingRequest<Box<StreamsGroupHeartbeatRequest>>),
     Describe(IncomingRequest<String>),
@@ -309,7 +291,6 @@ impl StreamsCommand {
 
 /// The reply to the command of the same name.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum StreamsReply {
     Heartbeat(StreamsHeartbeatReply),
     Describe(streams_group_describe_response::DescribedGroup),

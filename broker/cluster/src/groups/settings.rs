@@ -4,25 +4,19 @@ use core::net::IpAddr;
 
 pub use settings::choices::MigrationPolicy;
 
+use settings::live_settings::ASSIGNMENT_INTERVAL_MS;
+
 use super::Client;
-use crate::access::{Authorizer, ClientIdentity, Operation, Resource, UserGroups};
+use crate::access::{Authorizer, ClientIdentity, Operation, Resource};
 use crate::group_settings::GroupDefaults;
-use crate::live_settings::ASSIGNMENT_INTERVAL_MS;
 use crate::metadata::{Image, Overrides, ResourceKind};
 
 /// The broker's settings for all types of group.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct CoordinatorSettings {
     pub groups: GroupSettings,
     /// For share groups and streams groups.
     pub defaults: GroupDefaults,
-}
-
-impl CoordinatorSettings {
-    pub fn new(groups: GroupSettings, defaults: GroupDefaults) -> Self {
-        Self { groups, defaults }
-    }
 }
 
 /// The broker's settings, under Kafka's names with `_` for `.` and without the word `group`.
@@ -91,16 +85,14 @@ impl GroupSettings {
     }
 
     /// Whether the client is authorized to describe the topic.
-    pub(super) fn may_describe(
-        &self,
-        client: &Client,
-        groups: &UserGroups,
-        topic: &str,
-        image: &Image,
-    ) -> bool {
+    pub(super) fn may_describe(&self, client: &Client, topic: &str, image: &Image) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
         let Ok(address) = client.host.trim_start_matches('/').parse::<IpAddr>() else { return false };
-        let caller = ClientIdentity { principal: &client.principal, groups, address: address.to_canonical() };
+        let caller = ClientIdentity {
+            principal: &client.principal,
+            groups: &client.user_groups,
+            address: address.to_canonical(),
+        };
         let acls = &image.security.acls;
         authorizer.authorize(acls, caller, Operation::Describe, Resource::topic(topic)).allows()
     }
@@ -181,16 +173,13 @@ mod tests {
             ..Client::default()
         };
         let open = GroupSettings::default();
-        assert!(open.may_describe(&client("b", ""), &UserGroups::None, "users", &image));
+        assert!(open.may_describe(&client("b", ""), "users", &image));
         let settings = GroupSettings { authorizer: Some(Authorizer::default()), ..GroupSettings::default() };
-        assert!(settings.may_describe(&client("a", "/10.0.0.1"), &UserGroups::None, "orders", &image));
+        assert!(settings.may_describe(&client("a", "/10.0.0.1"), "orders", &image));
         for (user, host, topic) in
             [("b", "/10.0.0.1", "orders"), ("a", "/10.0.0.2", "orders"), ("a", "/10.0.0.1", "users")]
         {
-            assert!(
-                !settings.may_describe(&client(user, host), &UserGroups::None, topic, &image),
-                "{user} {host} {topic}"
-            );
+            assert!(!settings.may_describe(&client(user, host), topic, &image), "{user} {host} {topic}");
         }
     }
 
