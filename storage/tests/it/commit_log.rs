@@ -16,13 +16,17 @@ use protocol::ids::Uuid;
 use storage::Error;
 use storage::bulk::BulkQueue;
 use storage::cache::TailCache;
-use storage::commit_log::{CommitLog, LeftoverCommitLog, Limits, MARKER, parse_file_name, remove_marker};
+use storage::commit_log::{
+    CommitLog, DiscardReason, EarlierFile, FrameHeader, Limits, Loss, LossCause, MARKER, Scan, ScanOptions,
+    parse_file_name, remove_marker,
+};
 use storage::disk::Disk;
 use storage::disk::memory::{ENOSPC, Executor, Fault, MemoryDisk, Operation, Random};
 use storage::group_commit::GroupCommit;
-use storage::log::{DiscardReason, DiscardedRange, Log, LogConfig, LogIdentity, ReadOutcome, Stamp};
+use storage::log::{Log, LogConfig, LogIdentity, ReadOutcome, Stamp};
 use test_support::seeds::seeds;
 
+use crate::support::leftovers::Leftovers;
 use crate::support::world::{NOW_MS, batch, split, split_bytes, stamp, stamped};
 
 const LOGS: usize = 6;
@@ -41,7 +45,7 @@ struct Core {
     appended: Vec<Vec<Vec<u8>>>,
     /// The rolled-back batches of each log, by offset. One may reappear after a crash if nothing replaced it.
     rolled_back: Vec<BTreeMap<usize, Vec<Vec<u8>>>>,
-    discarded: Vec<Vec<DiscardedRange>>,
+    losses: Vec<Vec<Loss>>,
     acked: Rc<RefCell<[i64; LOGS]>>,
     runs: u64,
     has_fault: bool,
@@ -96,7 +100,7 @@ impl Core {
             logs: Vec::new(),
             appended: vec![Vec::new(); LOGS],
             rolled_back: vec![BTreeMap::new(); LOGS],
-            discarded: Vec::new(),
+            losses: Vec::new(),
             acked: Rc::default(),
             runs: 0,
             has_fault: false,
@@ -111,13 +115,14 @@ impl Core {
     fn open(&mut self) -> Result<(), Error> {
         self.runs += 1;
         let disk: Rc<dyn Disk> = Rc::new(self.disk.clone());
-        let (leftover, config, shared) = (self.leftover_frames()?, self.config.clone(), Rc::clone(&disk));
+        let leftovers = self.executor.block_on(Leftovers::scan(&self.disk, ScanOptions::default()))?;
+        let (config, shared) = (self.config.clone(), Rc::clone(&disk));
         // There are fewer slots than logs.
         let queue = self.is_bulk.then(|| BulkQueue::new(Rc::clone(&disk), 64));
         queue.iter().for_each(|queue| self.executor.spawn(queue.run()));
         let logs = self.executor.block_on(async move {
             let cache = Rc::new(TailCache::new(8000));
-            let (mut logs, mut discarded) = (Vec::new(), Vec::new());
+            let (mut logs, mut losses) = (Vec::new(), Vec::new());
             for at in 0..LOGS {
                 let (disk, config, cache) = (Rc::clone(&shared), config.clone(), Rc::clone(&cache));
                 let log = match queue.clone() {
@@ -125,17 +130,13 @@ impl Core {
                     None => Log::open(disk, dir(at), config, None, cache, NOW_MS),
                 };
                 let log = log.await?;
-                let mut frames = leftover.frames.clone();
-                frames.retain(|frame| frame.topic_id == log.dir().topic_id);
-                discarded.push(log.replay(frames, NOW_MS).await?);
+                losses.push(leftovers.replay(&log).await?);
                 logs.push(log);
             }
-            Ok::<_, Error>((logs, discarded))
+            leftovers.remove(&logs).await?;
+            Ok::<_, Error>((logs, losses))
         });
-        (self.logs, self.discarded) = logs?;
-        for name in self.names() {
-            self.executor.block_on(self.disk.remove(&name)).unwrap();
-        }
+        (self.logs, self.losses) = logs?;
         self.commit_log = CommitLog::with_limits(disk, 0, self.runs + 1, 99, self.limits);
         if let Some(group_commit) = &mut self.group_commit {
             *group_commit = Rc::default();
@@ -154,15 +155,14 @@ impl Core {
         names.filter(|name| parse_file_name(name).is_some()).collect()
     }
 
-    fn leftover_frames(&self) -> Result<LeftoverCommitLog, Error> {
-        let mut all = LeftoverCommitLog::default();
-        for name in self.names() {
-            let disk = self.disk.clone();
-            all.frames.extend(
-                self.executor.block_on(async move { LeftoverCommitLog::read(&disk, &name).await })?.frames,
-            );
-        }
-        Ok(all)
+    /// Reads the only commit log.
+    fn scan(&self) -> (EarlierFile, Vec<FrameHeader>) {
+        let (name, mut frames) = (self.names().remove(0), Vec::new());
+        let scan =
+            self.executor.block_on(Scan::read(&self.disk, (0, &name), ScanOptions::default(), &mut |it| {
+                frames.push(it.header);
+            }));
+        (scan.unwrap().file, frames)
     }
 
     fn append(&mut self, at: usize, bytes: usize) {
@@ -308,7 +308,7 @@ impl Core {
             }
         }
         self.open().unwrap();
-        assert!(self.discarded.iter().all(Vec::is_empty), "{:?}", self.discarded);
+        assert!(self.losses.iter().all(Vec::is_empty), "{:?}", self.losses);
         for (at, acked) in acked.iter().enumerate() {
             let end = self.logs[at].end_offset();
             assert!(end >= *acked, "log {at}: acknowledged up to {acked}, recovered up to {end}");
@@ -428,9 +428,13 @@ fn core_with_ten_batches(seed: u64) -> Core {
         core.append(0, 100);
         core.run_all();
     }
-    assert!(core.leftover_frames().unwrap().frames.len() >= 5);
+    assert!(core.scan().1.len() >= 5);
     core.executor.block_on(core.logs[0].sync()).unwrap();
     core
+}
+
+fn discarded(first_offset: i64, last_offset: i64, why: DiscardReason) -> Loss {
+    Loss { first_offset, last_offset: Some(last_offset), cause: LossCause::Discarded(why) }
 }
 
 #[test]
@@ -441,12 +445,9 @@ fn replay_discards_batches_superseded_by_a_later_leader() {
         let other_batches = core.append_as_other_leader(others);
         assert_eq!(other_batches.len(), 7 + others);
         core.open().unwrap();
-        assert_eq!(
-            core.discarded[0],
-            [DiscardedRange { first_offset: 7, last_offset: 9, why: DiscardReason::Superseded }]
-        );
+        assert_eq!(core.losses[0], [discarded(7, 9, DiscardReason::Superseded)]);
         assert_eq!(core.batches(0), other_batches);
-        assert!(core.discarded[1..].iter().all(Vec::is_empty));
+        assert!(core.losses[1..].iter().all(Vec::is_empty));
     }
 }
 
@@ -456,7 +457,7 @@ fn replay_discards_nothing_if_no_later_leader_wrote() {
     core.crash_and_truncate_file(7);
     assert_eq!(core.append_as_other_leader(0).len(), 7);
     core.open().unwrap();
-    assert!(core.discarded[0].is_empty());
+    assert!(core.losses[0].is_empty());
     core.read(0);
     assert_eq!(core.logs[0].end_offset(), 10);
 }
@@ -464,7 +465,7 @@ fn replay_discards_nothing_if_no_later_leader_wrote() {
 #[test]
 fn log_older_than_its_commit_log_continues_from_its_own_end() {
     let mut core = core_with_ten_batches(3);
-    let leftover = core.leftover_frames().unwrap().frames;
+    let leftover = core.scan().1;
     let first =
         leftover.iter().filter(|frame| frame.topic_id == dir(0).topic_id).map(|frame| frame.follows).min();
     let first = usize::try_from(first.unwrap()).unwrap();
@@ -472,12 +473,10 @@ fn log_older_than_its_commit_log_continues_from_its_own_end() {
     let old = core.names().remove(0);
     let old = (old.clone(), core.disk.contents(&old).unwrap());
     core.open().unwrap();
-    let missing =
-        DiscardedRange { first_offset: first as i64 - 1, last_offset: 9, why: DiscardReason::Missing };
-    assert_eq!(core.discarded[0], [missing]);
+    let missing = discarded(first as i64 - 1, 9, DiscardReason::Missing);
+    assert_eq!(core.losses[0], [missing]);
     assert_eq!(core.logs[0].end_offset(), first as i64 - 1);
-    // After one more append, the old frames would line up again unless they are revoked.
-    core.executor.block_on(core.logs[0].revoke_discarded()).unwrap();
+    // After one more append, the old frames would line up again if their lease were still held.
     core.appended[0].truncate(first - 1);
     core.acked.borrow_mut()[0] = 0;
     core.append(0, 60);
@@ -677,7 +676,8 @@ fn a_copy_with_regions_of_different_moments_is_read() {
     for (earlier, later) in moments.iter().zip(&moments[9..]) {
         for copied in [4096, 4096 + (16 << 10)] {
             core.disk.put(&name, &[&earlier[..copied], &later[copied..]].concat());
-            core.leftover_frames().unwrap();
+            let (file, _) = core.scan();
+            assert!(file.error.is_none() && !file.concerns_all_logs(), "{file:?}");
         }
     }
 }
@@ -739,8 +739,9 @@ fn partly_created_file_holds_no_frames() {
     let original = core.disk.contents(&name).unwrap();
     for len in [0, 100, 4096, original.len()] {
         core.disk.put(&name, &vec![0; len]);
-        assert!(core.leftover_frames().unwrap().frames.is_empty());
+        let (file, frames) = core.scan();
+        assert!(frames.is_empty() && file.corruption.is_empty() && file.error.is_none());
     }
     core.disk.put(&name, b"something else");
-    assert!(matches!(core.leftover_frames(), Err(Error::Corrupt { .. })));
+    assert_eq!(core.scan().0.corruption.len(), 1);
 }

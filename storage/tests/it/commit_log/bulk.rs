@@ -9,15 +9,16 @@ use storage::buffer::Buffer;
 use storage::bulk::BulkQueue;
 use storage::cache::TailCache;
 use storage::catalogue::Entry;
-use storage::commit_log::{CommitLog, Loss, Scan, ScanOptions};
+use storage::commit_log::{CommitLog, Loss, ScanOptions};
 use storage::disk::memory::{ENOSPC, Executor, Fault, MemoryDisk, Operation};
 use storage::disk::{self, Disk, File, LocalFuture, Mode, Space, SyncTarget};
 use storage::group_commit::GroupCommit;
 use storage::lease::Lease;
-use storage::log::{EarlierFiles, Log, LogConfig};
+use storage::log::{Log, LogConfig};
 
 use super::costs::Observer;
 use super::{dir, path};
+use crate::support::leftovers::Leftovers;
 use crate::support::world::{NOW_MS, batch, stamp};
 
 const COMMIT_LOG: &str = "millstream-commit-0-1";
@@ -173,26 +174,19 @@ impl Core {
 
 /// Replays and removes the commit log. Returns each log's end offset and losses.
 fn recover(disk: &MemoryDisk, logs: usize) -> Vec<(i64, Vec<Loss>)> {
-    let disks = [Rc::new(disk.clone().immediate()) as Rc<dyn Disk>];
+    let disk = disk.clone().immediate();
     Executor::new(1).block_on(async {
-        let (mut files, mut leftovers, mut replayed) = (Vec::new(), Default::default(), Vec::new());
-        if disk.contents(COMMIT_LOG).is_some() {
-            let scan = Scan::read(disk, (0, COMMIT_LOG), ScanOptions::default(), &mut |_| {}).await.unwrap();
-            (files, leftovers) = (vec![scan.file], scan.logs);
-        }
+        let (leftovers, mut replayed) =
+            (Leftovers::scan(&disk, ScanOptions::default()).await.unwrap(), Vec::new());
         for dir in (0..logs).map(dir) {
-            let leftover = leftovers.remove(&(dir.topic_id, dir.partition)).unwrap_or_default();
-            let (disk, cache) = (Rc::clone(&disks[0]), Rc::new(TailCache::new(0)));
+            let (disk, cache) = (Rc::new(disk.clone()), Rc::new(TailCache::new(0)));
             let log = Log::open(disk, dir, LogConfig::default(), None, cache, NOW_MS).await.unwrap();
-            let earlier = EarlierFiles { files: &files, disks: &disks, dir: 0 };
-            let losses = log.replay_leftover(&leftover, earlier, NOW_MS).await.unwrap();
+            let losses = leftovers.replay(&log).await.unwrap();
             log.release_earlier_lease().await.unwrap();
             assert!(log.end_offset() == 0 || log.epoch_at(0) == Some(stamp().leader_epoch));
             replayed.push((log.end_offset(), losses));
         }
-        for file in files {
-            disk.remove(&file.name).await.unwrap();
-        }
+        leftovers.remove(&[]).await.unwrap();
         replayed
     })
 }

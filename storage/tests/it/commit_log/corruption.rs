@@ -4,12 +4,13 @@ use std::rc::Rc;
 
 use storage::Error;
 use storage::cache::TailCache;
-use storage::commit_log::{Leftover, LeftoverCommitLog, Limits, Loss, LossCause, Scan, ScanOptions};
+use storage::commit_log::{Limits, Loss, LossCause, ScanOptions};
 use storage::disk::Disk;
 use storage::disk::memory::{Executor, Fault, MemoryDisk, Operation, Random};
-use storage::log::{EarlierFiles, Log, LogConfig};
+use storage::log::{Log, LogConfig};
 
 use super::{Core, LOGS, dir};
+use crate::support::leftovers::Leftovers;
 use crate::support::world::NOW_MS;
 
 const BLOCK: usize = 4096;
@@ -66,7 +67,7 @@ impl Killed {
 
     /// Returns the logs with a reported loss. Each record of the others is there.
     fn losers(&self, disk: &MemoryDisk, what: &str) -> Vec<Replayed> {
-        let replayed = replay(disk, &self.name, ScanOptions::default()).unwrap();
+        let replayed = replay(disk, ScanOptions::default()).unwrap();
         for ((end, losses), acknowledged) in replayed.iter().zip(&self.acknowledged) {
             let is_reported = |loss: &Loss| {
                 loss.first_offset == *end && loss.last_offset.is_none_or(|last| last == acknowledged - 1)
@@ -77,20 +78,13 @@ impl Killed {
     }
 }
 
-pub(super) fn replay(disk: &MemoryDisk, name: &str, options: ScanOptions) -> Result<Vec<Replayed>, Error> {
-    let (exists, disks) = (disk.contents(name).is_some(), [Rc::new(disk.clone()) as Rc<dyn Disk>]);
+pub(super) fn replay(disk: &MemoryDisk, options: ScanOptions) -> Result<Vec<Replayed>, Error> {
     Executor::new(1).block_on(async {
-        let (mut files, mut logs, mut replayed) = (Vec::new(), Default::default(), Vec::new());
-        if exists {
-            let scan = Scan::read(disk, (0, name), options, &mut |_| {}).await?;
-            (files, logs) = (vec![scan.file], scan.logs);
-        }
+        let (leftovers, mut replayed) = (Leftovers::scan(disk, options).await?, Vec::new());
         for dir in (0..LOGS).map(dir) {
-            let leftover: Leftover = logs.remove(&(dir.topic_id, dir.partition)).unwrap_or_default();
-            let (disk, cache) = (Rc::clone(&disks[0]), Rc::new(TailCache::new(0)));
+            let (disk, cache) = (Rc::new(disk.clone()), Rc::new(TailCache::new(0)));
             let log = Log::open(disk, dir, LogConfig::default(), None, cache, NOW_MS).await?;
-            let earlier = EarlierFiles { files: &files, disks: &disks, dir: 0 };
-            let losses = log.replay_leftover(&leftover, earlier, NOW_MS).await?;
+            let losses = leftovers.replay(&log).await?;
             replayed.push((log.end_offset(), losses));
         }
         Ok(replayed)
@@ -134,8 +128,8 @@ fn corruption_of_a_group_that_the_segments_have_costs_nothing() {
     let flipped = killed.with(|content| content[first + IN_BATCH] ^= 1);
     assert_eq!(killed.losers(&flipped, "flip"), []);
     assert_eq!(killed.losers(&killed.with(|content| content[first..first + BLOCK].fill(0)), "block"), []);
-    let read = Executor::new(1).block_on(LeftoverCommitLog::read(&flipped, &killed.name));
-    assert!(matches!(read, Err(Error::Corrupt { .. })), "a caller that cannot report losses gets an error");
+    let scanned = Executor::new(1).block_on(Leftovers::scan(&flipped, ScanOptions::default())).unwrap();
+    assert!(!scanned.files[0].corruption.is_empty(), "the corruption is still reported");
 }
 
 #[test]
@@ -204,10 +198,10 @@ fn a_directory_from_before_its_first_lease_reports_what_it_lacks() {
     let own = |disk: &MemoryDisk| disk.paths().into_iter().filter(|path| path.starts_with("topic-0-0/"));
     let copy: Vec<_> = own(&core.disk).map(|path| (core.disk.contents(&path).unwrap(), path)).collect();
     (0..3).for_each(|_| core.warm_up());
-    let (name, disk) = (core.names().remove(0), core.disk.kill(1));
+    let disk = core.disk.kill(1);
     own(&disk).for_each(|path| Executor::new(1).block_on(disk.remove(&path)).unwrap());
     copy.iter().for_each(|(content, path)| disk.put(path, content));
-    let (end, losses) = replay(&disk, &name, ScanOptions::default()).unwrap().remove(0);
+    let (end, losses) = replay(&disk, ScanOptions::default()).unwrap().remove(0);
     assert_eq!((end, losses[0].first_offset, losses[0].last_offset), (1, 1, Some(12)));
 }
 
@@ -219,10 +213,11 @@ fn truncated_records_do_not_return_from_an_older_commit_log() {
     Executor::new(1).block_on(async {
         let (shared, cache): (Rc<dyn Disk>, _) = (Rc::new(disk.clone()), Rc::new(TailCache::new(0)));
         let log = Log::open(shared, dir(0), LogConfig::default(), None, cache, NOW_MS).await.unwrap();
-        log.replay(Vec::new(), NOW_MS).await.unwrap();
+        Leftovers::scan(&disk, ScanOptions::default()).await.unwrap().replay(&log).await.unwrap();
+        log.release_earlier_lease().await.unwrap();
         log.truncate(end - 3).await.unwrap();
     });
-    let replayed = replay(&disk.crash(2), &killed.name, ScanOptions::default()).unwrap();
+    let replayed = replay(&disk.crash(2), ScanOptions::default()).unwrap();
     assert_eq!(replayed[0], (end - 3, Vec::new()));
 }
 
@@ -232,8 +227,8 @@ fn an_unreadable_file_fails_the_replay_instead_of_losing_records() {
     let disk = killed.disk.kill(1);
     for reads in [0, 1] {
         disk.fail(Fault::on(Operation::Read).path("commit").after(reads).sticky());
-        assert!(matches!(replay(&disk, &killed.name, ScanOptions::default()), Err(Error::Io { .. })));
-        let salvaged = replay(&disk, &killed.name, ScanOptions { cache_bytes: 0, is_salvaging: true });
+        assert!(matches!(replay(&disk, ScanOptions::default()), Err(Error::Io { .. })));
+        let salvaged = replay(&disk, ScanOptions { cache_bytes: 0, is_salvaging: true });
         assert!(salvaged.unwrap().iter().all(|(_, losses)| losses.len() == 1));
         disk.heal();
     }

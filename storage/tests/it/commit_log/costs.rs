@@ -4,12 +4,13 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use storage::cache::TailCache;
-use storage::commit_log::{CommitLog, LeftoverCommitLog, Limits, Options};
+use storage::commit_log::{CommitLog, Limits, Options, ScanOptions};
 use storage::disk::memory::{Counters, EIO, ENOSPC, Executor, Fault, MemoryDisk, Operation};
 use storage::group_commit::{FlushObserver, GroupCommit};
 use storage::log::{Flushed, Log, LogConfig, LogIdentity, ReadOutcome};
 
 use super::dir;
+use crate::support::leftovers::Leftovers;
 use crate::support::world::{NOW_MS, batch, stamp};
 
 #[derive(Default)]
@@ -253,12 +254,8 @@ fn the_writes_of_many_logs_follow_their_bytes() {
     let (dir, cache) = (LogIdentity { partition: 7, ..dir(0) }, Rc::new(TailCache::new(0)));
     let log =
         executor.block_on(Log::open(Rc::new(disk.clone()), dir, LogConfig::default(), None, cache, NOW_MS));
-    let leftover =
-        executor.block_on(async move { LeftoverCommitLog::read(&disk, "millstream-commit-0-1").await });
-    let (log, mut frames) = (log.unwrap(), leftover.unwrap().frames);
-    frames.retain(|frame| frame.partition == 7);
-    let replaying = Rc::clone(&log);
-    assert_eq!(executor.block_on(async move { replaying.replay(frames, NOW_MS).await }).unwrap(), []);
+    let (log, leftovers) = (log.unwrap(), executor.block_on(Leftovers::scan(&disk, ScanOptions::default())));
+    assert_eq!(executor.block_on(leftovers.unwrap().replay(&log)).unwrap(), []);
     assert_eq!(log.end_offset(), core.logs[7].end_offset());
 }
 

@@ -57,7 +57,7 @@ impl Core {
 
     /// The first log's end offset after a replay, and whether any log reports a loss.
     fn replayed(&self, disk: &MemoryDisk) -> (i64, bool) {
-        let logs = replay(disk, &self.file_name(), ScanOptions::default()).unwrap();
+        let logs = replay(disk, ScanOptions::default()).unwrap();
         (logs[0].0, logs.iter().any(|(_, losses)| !losses.is_empty()))
     }
 

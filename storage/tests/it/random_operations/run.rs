@@ -10,13 +10,14 @@ use protocol::records::batch::{BatchHeader, BatchView};
 use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::Entry;
-use storage::commit_log::{CommitLog, LeftoverCommitLog, Limits as CommitLimits, parse_file_name};
-use storage::disk::Disk;
+use storage::commit_log::{CommitLog, Limits as CommitLimits, Options, ScanOptions};
 use storage::disk::memory::{ENOSPC, Fault, Operation, Random};
+use storage::disk::{Disk, LocalFuture};
 use storage::log::{AppendError, Durability, Log, LogConfig, Offsets, ReadOutcome, Slices, Stamp};
 use storage::retention::Limits;
 
 use super::model::{Batch, Model, ProducerBatch};
+use crate::support::leftovers::Leftovers;
 use crate::support::world::{NOW_MS, World, base_offset, dir, of_producer, split, stamp};
 
 type WaitResult = (i64, Result<(), Error>);
@@ -87,10 +88,10 @@ impl Run {
         run
     }
 
-    /// Creates a new commit log for the log's next flushes.
-    fn use_commit_log(&mut self) {
+    /// Creates the commit log of a new run, without its file.
+    fn new_commit_log(&mut self) -> Option<Rc<CommitLog>> {
         if self.commit_log_bytes == 0 {
-            return;
+            return None;
         }
         self.commit_logs += 1;
         let disk: Rc<dyn Disk> = Rc::new(self.world.disk.clone());
@@ -99,14 +100,22 @@ impl Run {
             unwritten_bytes: [10_000, 1 << 20][self.random.below(2) as usize],
             segment_write_bytes: [2000, 20_000, 1 << 20][self.random.below(3) as usize],
         };
-        let commit_log = CommitLog::with_limits(disk, 0, self.commit_logs, 99, limits);
-        self.log.commit_with(Rc::clone(&commit_log));
-        let preparing = commit_log.prepare();
-        self.world.executor.spawn(async move {
-            // If this fails, the log writes its segments directly.
-            let _ = preparing.await;
-        });
-        self.commit_log = Some(commit_log);
+        let options = Options { durability: self.world.config.durability, ..Options::default() };
+        let salt = self.random.any();
+        self.commit_log = Some(CommitLog::with_options(disk, (0, self.commit_logs), salt, limits, options));
+        self.commit_log.clone()
+    }
+
+    fn prepare_commit_log(&self) {
+        let Some(preparing) = self.commit_log.as_ref().map(CommitLog::prepare) else { return };
+        // If this fails, the log writes its segments directly.
+        self.world.executor.spawn(async move { drop(preparing.await) });
+    }
+
+    /// Gives a new commit log to a log that needs no replay.
+    fn use_commit_log(&mut self) {
+        self.new_commit_log().into_iter().for_each(|commit_log| self.log.commit_with(commit_log));
+        self.prepare_commit_log();
     }
 
     pub(crate) fn run_to_end(mut self) {
@@ -535,14 +544,12 @@ impl Run {
             self.corrupt_derived_files();
         }
         let known = self.any_checkpoint();
-        let opened = self.world.executor.block_on(self.opening(known.clone()));
-        self.log = opened.unwrap_or_else(|error| panic!("{error}; known: {known:?}"));
+        self.open(known.clone()).unwrap_or_else(|error| panic!("{error}; known: {known:?}"));
         if let Some(offset) = restart_offset.filter(|offset| (*offset, *offset) == self.bounds()) {
             self.model.restart_at(offset);
             self.start_max = offset;
         }
         self.adopt_recovered();
-        self.use_commit_log();
     }
 
     /// Lowers the acknowledged offset to what this kind of crash must preserve.
@@ -563,14 +570,36 @@ impl Run {
         self.world.cache = Rc::new(TailCache::new(self.random.below(100_000) as usize));
     }
 
-    fn opening(&self, known: Option<Entry>) -> storage::disk::LocalFuture<'static, Result<Rc<Log>, Error>> {
-        let disk: Rc<dyn Disk> = Rc::new(self.world.disk.clone());
+    /// As in the broker, the log has its new commit log before it replays the earlier ones.
+    fn opening(&mut self, known: Option<Entry>) -> LocalFuture<'static, Result<(Rc<Log>, Leftovers), Error>> {
+        let (disk, commit_log) = (self.world.disk.clone(), self.new_commit_log());
         let (config, cache) = (self.world.config.clone(), Rc::clone(&self.world.cache));
+        let [cache_bytes, load_bytes] = [(); 2].map(|()| [0, 40_000, 1 << 20][self.random.below(3) as usize]);
         Box::pin(async move {
-            let log = Log::open(Rc::clone(&disk), dir(), config, known, cache, NOW_MS).await?;
-            replay_leftover(&*disk, &log).await?;
-            Ok(log)
+            let options = ScanOptions { cache_bytes, ..ScanOptions::default() };
+            let leftovers = Leftovers::scan(&disk, options).await?;
+            leftovers.loader.set_limit(load_bytes);
+            let is_synced = config.durability == Durability::Synced;
+            let log = Log::open(Rc::new(disk), dir(), config, known, cache, NOW_MS).await?;
+            commit_log.into_iter().for_each(|commit_log| log.commit_with(commit_log));
+            let losses = leftovers.replay(&log).await?;
+            if !losses.is_empty() {
+                assert!(!is_synced, "a crash alone loses nothing: {losses:?}");
+                log.release_earlier_lease().await?;
+            }
+            Ok((log, leftovers))
         })
+    }
+
+    /// Opens the log after a crash. It is in use while the earlier commit logs are removed.
+    fn open(&mut self, known: Option<Entry>) -> Result<(), Error> {
+        let opening = self.opening(known);
+        let (log, leftovers) = self.world.executor.block_on(opening)?;
+        self.log = Rc::clone(&log);
+        self.prepare_commit_log();
+        // After a failure, the next run finds the files again.
+        self.world.executor.spawn(async move { drop(leftovers.remove(&[log]).await) });
+        Ok(())
     }
 
     /// Checks the recovered log and updates the model to match it.
@@ -686,9 +715,7 @@ impl Run {
         let end = self.log.end_offset();
         self.crash(true);
         self.world.disk.flip_bit(&path, position, 3);
-        let outcome = self.world.executor.block_on(self.opening(Some(known.clone())));
-        let found = outcome.and_then(|log| {
-            self.log = log;
+        let found = self.open(Some(known.clone())).and_then(|()| {
             assert_eq!(self.log.end_offset(), end, "the log was truncated below the recovery point");
             self.all_batches()
         });
@@ -703,25 +730,9 @@ impl Run {
         }
         self.crash(false);
         self.world.disk.flip_bit(&path, position, 3);
-        self.log = self.world.executor.block_on(self.opening(Some(known))).unwrap();
+        self.open(Some(known)).unwrap();
         self.adopt_recovered();
-        self.use_commit_log();
     }
-}
-
-/// Replays the commit logs of earlier runs and then removes them.
-async fn replay_leftover(disk: &dyn Disk, log: &Rc<Log>) -> Result<(), Error> {
-    let mut names: Vec<String> = disk.list("").await.unwrap().into_iter().map(|entry| entry.name).collect();
-    names.retain(|name| parse_file_name(name).is_some());
-    let mut frames = Vec::new();
-    for name in &names {
-        frames.extend(LeftoverCommitLog::read(disk, name).await?.frames);
-    }
-    log.replay(frames, NOW_MS).await?;
-    for name in &names {
-        disk.remove(name).await.map_err(|error| Error::io(name, error))?;
-    }
-    Ok(())
 }
 
 async fn sync(log: Rc<Log>) {
