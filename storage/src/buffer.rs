@@ -20,7 +20,6 @@ pub const BLOCK_BYTES: usize = 4096;
 const POISON: [u8; 8] = *b"!poison!";
 
 /// For tests: whether `bytes` has what [`Buffer::poison`] leaves, at the same alignment.
-#[doc(hidden)]
 pub fn has_poison(bytes: &[u8]) -> bool {
     let aligned = bytes.get(bytes.as_ptr().align_offset(POISON.len())..).unwrap_or_default();
     aligned.as_chunks().0.contains(&POISON)
@@ -108,7 +107,6 @@ impl Buffer {
     }
 
     /// For tests: stands for the stale bytes that a reused buffer has.
-    #[doc(hidden)]
     pub fn poison(&mut self) {
         self.as_mut_capacity().as_chunks_mut().0.fill(POISON);
     }
@@ -154,14 +152,12 @@ pub(crate) struct SharedBuffer {
 }
 
 /// Immutable bytes, which are cheap to clone. Unlike [`Bytes`], a part of a [`SharedBuffer`] needs no allocation.
-#[doc(hidden)]
 #[derive(Clone)]
 pub enum Piece {
     Whole(Bytes),
     Part(Part),
 }
 
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct Part {
     buffer: Arc<Buffer>,

@@ -85,7 +85,6 @@ impl BulkQueue {
     }
 
     /// Fsyncs files and directories that belong to no log.
-    #[doc(hidden)]
     pub async fn sync(self: &Rc<Self>, targets: Vec<SyncTarget>) -> io::Result<()> {
         self.take_slot(Rank::First).await.sync(targets).await
     }

@@ -32,7 +32,6 @@ pub struct TailCache {
 }
 
 /// What a cache holds, and what it has done since it was created.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheUsage {
     pub limit_bytes: usize,
@@ -66,19 +65,16 @@ impl TailCache {
     }
 
     /// Changes the limit. Only [`Self::trim`] and insertions evict.
-    #[doc(hidden)]
     pub fn set_limit(&self, bytes: usize) {
         self.store.borrow_mut().set_limit(bytes);
     }
 
     /// Changes what [`Self::evict_one`] leaves.
-    #[doc(hidden)]
     pub fn set_floor(&self, bytes: usize) {
         self.floor_bytes.set(bytes);
     }
 
     /// Gives up a buffer for reuse. Returns false if the cache cannot shrink further.
-    #[doc(hidden)]
     pub fn evict_one(&self) -> bool {
         let can_shrink = self.held_bytes() > self.floor_bytes.get();
         if can_shrink {
@@ -88,19 +84,16 @@ impl TailCache {
     }
 
     /// Changes how many sealed segments and indexes stay open.
-    #[doc(hidden)]
     pub fn set_files_max(&self, count: usize) {
         self.files.borrow_mut().set_limit(count);
     }
 
     /// Frees a little of what is obsolete or beyond the limits. Returns false if there may be more.
-    #[doc(hidden)]
     pub fn trim(&self) -> bool {
         let are_files_trimmed = self.files.borrow_mut().trim();
         self.store.borrow_mut().trim() && are_files_trimmed
     }
 
-    #[doc(hidden)]
     pub fn usage(&self) -> CacheUsage {
         let store = self.store.borrow();
         CacheUsage {

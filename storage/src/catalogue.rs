@@ -23,7 +23,6 @@ mod amendment;
 mod entry;
 mod file;
 
-#[doc(hidden)]
 pub use self::amendment::Amendment;
 pub use self::entry::{Entry, Epoch, ProducerState, RecoveryPoint, SavedBatch, Segment};
 pub use self::file::{Decoded, Frame, Header, Seal, decode, encode, file_name, parse_file_name};
@@ -36,7 +35,6 @@ use protocol::ids::Uuid;
 
 use crate::Error;
 use crate::checkpoint::read_small_file;
-pub use crate::compat::catalogue::*;
 use crate::disk::{Class, Disk, File, Mode, Sync};
 use crate::format::{CATALOGUE_VERSION, Corruption, TEMP_SUFFIX};
 use crate::syncer::Syncer;
@@ -120,7 +118,6 @@ pub async fn read_all(disk: &dyn Disk, directory_id: Uuid, since: i32) -> Result
 }
 
 /// Whether one of the files of `cores` is a legacy file.
-#[doc(hidden)]
 pub async fn has_legacy_file(disk: &dyn Disk, cores: &[u32]) -> Result<bool, Error> {
     for path in cores.iter().copied().map(file_name) {
         let failed = |error| Error::io(&path, error);
@@ -135,7 +132,6 @@ pub async fn has_legacy_file(disk: &dyn Disk, cores: &[u32]) -> Result<bool, Err
 }
 
 /// Reads one file for [`MergedCatalogue::merge`]. Fails only on an I/O error.
-#[doc(hidden)]
 pub async fn read(
     disk: &dyn Disk,
     name: &str,
@@ -159,7 +155,6 @@ pub async fn write(disk: &dyn Disk, header: &Header, frames: &[Frame]) -> Result
 
 /// As [`write()`], for a sealed file that 0.2.0 can read. No entry of any core may omit producers, because
 /// 0.2.0 assumes that the sealed files that it can read list every log.
-#[doc(hidden)]
 pub async fn write_version_1(disk: &dyn Disk, header: &Header, frames: &[Frame]) -> Result<(), Error> {
     assert!(header.seal.is_some(), "version 1 cannot be amended");
     write_as(1, disk, header, frames).await
@@ -175,7 +170,6 @@ async fn write_as(version: u32, disk: &dyn Disk, header: &Header, frames: &[Fram
 }
 
 /// Durably appends amendments to an unsealed file of this run. After a failure, it must be replaced.
-#[doc(hidden)]
 pub async fn append(disk: &dyn Disk, core: u32, amendments: &[Frame]) -> Result<(), Error> {
     let path = file_name(core);
     let appending = async {

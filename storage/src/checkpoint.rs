@@ -9,7 +9,6 @@ use bytes::Bytes;
 use protocol::ids::Uuid;
 
 use crate::Error;
-pub use crate::compat::checkpoint::*;
 use crate::disk::{Class, Disk, Mode};
 use crate::format::{
     CHECKPOINT_VERSION, CLEAN_SHUTDOWN_VERSION, Corruption, META_PROPERTIES_VERSION,

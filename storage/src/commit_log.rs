@@ -60,13 +60,11 @@ pub use self::forwarder::{Frames, Peers, Receipt};
 pub use self::leftover::{DiscardReason, Leftover, LogKey, Loss, LossCause};
 pub use self::legacy::Frame;
 pub(crate) use self::legacy::without_revoked;
-#[doc(hidden)]
 pub use self::loader::FrameLoader;
 pub(crate) use self::loader::FrameReader;
 use self::members::Members;
 pub use self::options::{Limits, Options, Sharing};
 use self::policy::Policy;
-#[doc(hidden)]
 pub use self::policy::{Clock, CommitMode};
 pub use self::region_scan::FoundFrame;
 use self::regions::{Regions, Registration};
@@ -78,7 +76,6 @@ pub use self::whole_file::LeftoverCommitLog;
 use self::writer::Writer;
 pub(crate) use self::writer::{Destination, Round, Staging};
 use crate::Error;
-pub use crate::compat::commit_log::*;
 use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
 use crate::lease::CommitLogId;
 use crate::segment::tail::WRITE_BYTES_MAX;

@@ -18,7 +18,6 @@ pub(crate) mod transactions;
 use std::ops::Range;
 use std::rc::Rc;
 
-pub use crate::compat::compaction::*;
 use crate::disk::LocalFuture;
 use crate::segment::info::SegmentInfo;
 
@@ -79,7 +78,6 @@ impl Cleanable {
     }
 
     /// The most memory that the key map can use at this load factor.
-    #[doc(hidden)]
     pub fn key_bytes_max(&self, load: f64) -> usize {
         key_offsets::KeyOffsets::bytes_for(self.end - self.first_dirty, load)
     }

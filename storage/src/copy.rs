@@ -10,7 +10,6 @@ use std::io;
 use std::rc::Rc;
 
 use crate::Error;
-pub use crate::compat::copy::*;
 use crate::disk::{BLOCK_BYTES, Class, Disk, Entry, LocalFuture, Mode, Sync};
 use crate::format::{PARTITION_METADATA, SegmentFile, segment_file_name};
 use crate::log::Log;

@@ -9,7 +9,6 @@ use crate::Error;
 use crate::checkpoint::{
     MetaProperties, parse_meta_properties, print_meta_properties, read_small_file, write_atomically,
 };
-pub use crate::compat::data_dir::*;
 use crate::disk::Disk;
 use crate::format::{self, Corruption};
 

@@ -15,7 +15,6 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use self::write_slot::BoxedWriteSlot;
-#[doc(hidden)]
 pub use self::write_slot::WriteSlot;
 pub use crate::buffer::BLOCK_BYTES;
 use crate::buffer::Buffer;
@@ -62,7 +61,6 @@ pub enum Sync {
 }
 
 /// A path for [`Disk::sync_all`].
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SyncTarget {
     Directory(String),
@@ -71,7 +69,6 @@ pub enum SyncTarget {
 }
 
 /// A shared sync costs two fsyncs, so fewer targets than this are fsynced singly.
-#[doc(hidden)]
 pub const SHARED_SYNC_TARGETS_MIN: usize = 3;
 
 /// A directory entry.
@@ -97,11 +94,9 @@ pub trait Disk {
     /// available.
     fn buffer(&self, bytes: usize) -> Buffer;
     /// As [`Self::buffer`], for records that may stay in memory for long.
-    #[doc(hidden)]
     fn record_buffer(&self, bytes: usize) -> Buffer {
         self.buffer(bytes)
     }
-    #[doc(hidden)]
     fn read_gate(&self) -> Option<&dyn ReadGate> {
         None
     }
@@ -123,13 +118,11 @@ pub trait Disk {
     }
     /// Makes the completed writes to these open files durable with one shared sync, and returns a result for
     /// each. A file needs an fsync of its own after any error but that of a failed device.
-    #[doc(hidden)]
     fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {
         Box::pin(async move { paths.iter().map(|_| Err(io::ErrorKind::Unsupported.into())).collect() })
     }
     /// Has the effect of an fsync of each target, in any order, and returns their results. It yields to other
     /// work, and costs about one fsync where the filesystem allows.
-    #[doc(hidden)]
     fn sync_all(&self, targets: Vec<SyncTarget>) -> LocalFuture<'_, Vec<io::Result<()>>> {
         Box::pin(join_all(targets.into_iter().map(move |target| async move {
             match target {
@@ -150,13 +143,11 @@ pub trait Disk {
     }
     /// For how long the kernel has had the oldest operation that this core's may be queued behind, or zero if
     /// it has none. `None` if this disk has no queue.
-    #[doc(hidden)]
     fn longest_in_flight(&self) -> Option<Duration> {
         None
     }
     /// Whether group commits overlap whenever they can, whatever that gains. With this, a simulated disk
     /// reaches every order of completion under a light load.
-    #[doc(hidden)]
     fn forces_overlap(&self) -> bool {
         false
     }
@@ -185,7 +176,6 @@ pub trait File {
         sync: Sync,
         class: Class,
     ) -> LocalFuture<'_, io::Result<()>>;
-    #[doc(hidden)]
     fn write_slot(self: Rc<Self>) -> Box<dyn WriteSlot>
     where
         Self: 'static,
@@ -200,7 +190,6 @@ pub trait File {
     fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>>;
     /// Physical length in bytes.
     fn len(&self) -> LocalFuture<'_, io::Result<u64>>;
-    #[doc(hidden)]
     fn read_gate(&self) -> Option<&dyn ReadGate> {
         None
     }

@@ -49,7 +49,6 @@ impl Error {
         Self::opening(path, io::ErrorKind::OutOfMemory.into())
     }
 
-    #[doc(hidden)]
     pub fn is_refusal(&self) -> bool {
         matches!(self, Self::Short { source, .. }
             if source.kind() == io::ErrorKind::OutOfMemory && source.raw_os_error().is_none())

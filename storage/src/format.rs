@@ -6,7 +6,6 @@
 use std::fmt;
 
 use crate::Error;
-pub use crate::compat::format::*;
 
 /// Kafka's files store segment positions as signed 32-bit integers, which limits the segment size.
 pub const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;

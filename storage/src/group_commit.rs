@@ -27,7 +27,6 @@ const BUSY_WRITES_MAX: usize = 8;
 pub trait FlushObserver {
     fn flush_began(&self);
     /// Called instead while an earlier flush of the log has not ended.
-    #[doc(hidden)]
     fn second_flush_began(&self) {
         self.flush_began();
     }

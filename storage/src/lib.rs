@@ -4,16 +4,13 @@
 
 mod batch_info;
 pub mod buffer;
-#[doc(hidden)]
 pub mod bulk;
 pub mod cache;
 pub mod catalogue;
-#[doc(hidden)]
 pub mod charge;
 pub mod checkpoint;
 pub mod commit_log;
 pub mod compaction;
-mod compat;
 mod config;
 pub mod copy;
 pub mod data_dir;
@@ -28,20 +25,15 @@ pub mod log;
 mod log_identity;
 pub mod partition_dir;
 pub mod producers;
-#[doc(hidden)]
 pub mod read_gate;
 pub mod recovery;
-#[doc(hidden)]
 pub mod repair;
 pub mod retention;
 pub mod segment;
 mod snapshot_file;
 mod span;
 mod syncer;
-#[doc(hidden)]
 pub mod verify;
-#[doc(hidden)]
 pub mod wait;
 
-pub use compat::root::*;
 pub use error::Error;

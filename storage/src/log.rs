@@ -68,7 +68,6 @@ use self::deferred::{DeferredJob, Pauses};
 use self::deletions::Deletions;
 pub use self::demand::{Demand, ReadEstimate};
 use self::end_offsets::EndOffsets;
-#[doc(hidden)]
 pub use self::entry::CheckpointMark;
 pub use self::export::ExportedSegment;
 pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
@@ -88,8 +87,6 @@ pub use self::write_cache::{CacheLimits, WriteCache};
 use crate::Error;
 use crate::bulk::BulkQueue;
 use crate::cache::LogCache;
-pub use crate::commit_log::DiscardReason;
-pub use crate::compat::log::*;
 pub use crate::config::{Durability, LogConfig};
 use crate::disk::{Disk, LocalFuture};
 pub use crate::flushed::Flushed;
@@ -267,13 +264,11 @@ impl Log {
     }
 
     /// A counter that changes whenever compaction, truncation or a repair replaces segment files.
-    #[doc(hidden)]
     pub fn swap_count(&self) -> u64 {
         self.state.borrow().activities.swap_count()
     }
 
     /// Whether no segment file was replaced since [`Self::swap_count`] returned `swaps`.
-    #[doc(hidden)]
     pub fn is_unswapped(&self, swaps: u64) -> bool {
         self.swap_count() == swaps && !self.is_running(Activity::Swap)
     }
@@ -320,13 +315,11 @@ impl Log {
     }
 
     /// Lets a producer continue at any sequence number, as if it had expired, unless it is in a transaction.
-    #[doc(hidden)]
     pub fn forget_producer(&self, producer_id: i64) {
         self.state.borrow_mut().producers.forget(producer_id);
     }
 
     /// One short step of [`Self::expire_producers`]. Returns the producer id at which the next one starts.
-    #[doc(hidden)]
     pub fn expire_producers_from(&self, from_id: i64, now_ms: i64) -> Option<i64> {
         let expiry_ms = self.config().producer_expiry_ms;
         self.state.borrow_mut().producers.expire_from(from_id, now_ms, expiry_ms)
@@ -378,7 +371,6 @@ impl Log {
     }
 
     /// Returns, once, the corruption that made recovery forget producers. The caller should report it.
-    #[doc(hidden)]
     pub fn take_producer_corruption(&self) -> Option<Error> {
         self.state.borrow_mut().rare.as_mut()?.producer_corruption.take()
     }
@@ -389,7 +381,6 @@ impl Log {
         self.state.borrow().fence.clone()
     }
 
-    #[doc(hidden)]
     #[inline]
     pub fn is_fenced(&self) -> bool {
         self.state.borrow().fence.is_some()

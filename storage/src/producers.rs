@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 pub use self::sequences::{Sequence, decrement, increment};
 pub use self::snapshot::{SnapshotEntry, decode_snapshot, encode_snapshot};
 use self::table::Table;
-pub use crate::compat::producers::*;
 
 /// The number of batches remembered per producer, which is as many as an idempotent client may have in
 /// flight.

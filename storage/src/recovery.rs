@@ -60,7 +60,6 @@ pub(crate) mod truncation;
 
 pub use self::report::{TruncatedRange, TruncationReason};
 pub use self::tail::{TailVerdict, classify_tail};
-pub use crate::compat::recovery::*;
 pub use crate::segment::tail::BatchBoundary;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

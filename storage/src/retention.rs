@@ -1,7 +1,6 @@
 //! Decides which segments to delete, following Kafka's retention rules. Does no I/O: it computes the new log
 //! start offset from the segments, the limits and the current time.
 
-pub use crate::compat::retention::*;
 use crate::segment::info::SegmentInfo;
 
 /// The retention limits of a log. `None` means unlimited.

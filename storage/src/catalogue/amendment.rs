@@ -7,7 +7,6 @@ use super::entry::{Entry, OMITTED_PRODUCERS_ID, ProducerState};
 /// Starts a list of only the changed producers, in which a blank state stands for a removal.
 const CHANGED_PRODUCERS_ID: i64 = -2;
 
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Amendment {
     /// The base offset of the log's first segment.

@@ -153,7 +153,6 @@ impl Entry {
         self.producers.extend(listed.into_iter().map(|(id, producer)| ProducerState::of(id, producer)));
     }
 
-    #[doc(hidden)]
     pub fn omits_producers(&self) -> bool {
         self.producers.first().is_some_and(|first| first.producer_id == OMITTED_PRODUCERS_ID)
     }

@@ -70,7 +70,6 @@ impl Frame {
         Self::encode(entry, 0)
     }
 
-    #[doc(hidden)]
     pub fn amending(amendment: &Amendment) -> Self {
         Self::encode(&amendment.entry, amendment.first_offset)
     }

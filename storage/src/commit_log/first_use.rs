@@ -24,7 +24,6 @@ impl CommitLog {
     }
 
     /// Resolves when the file exists, is not needed yet, or cannot be created now.
-    #[doc(hidden)]
     pub async fn create_if_due(self: &Rc<Self>) {
         let is_due = || !self.is_usable() && self.next_step().is_some();
         self.waiters.until_true(|| !is_due() || !self.space.borrow().is_running).await;

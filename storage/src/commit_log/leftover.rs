@@ -63,7 +63,6 @@ pub enum DiscardReason {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum LossCause {
     #[error("{0}")]
     Discarded(DiscardReason),

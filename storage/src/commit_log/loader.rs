@@ -20,7 +20,6 @@ use crate::wait::Notifier;
 type FileKey = (usize, u32, u64);
 
 /// Shares the reads of commit logs among the replays of one core.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct FrameLoader {
     limit_bytes: Cell<usize>,

@@ -10,18 +10,15 @@ use crate::disk::LocalFuture;
 impl CommitLog {
     /// Lets the commit log adapt to its device. Call this once, before the first flush. Without a clock,
     /// groups neither overlap nor are spaced.
-    #[doc(hidden)]
     pub fn set_clock(&self, clock: Clock) {
         assert!(self.clock.set(clock).is_ok(), "a commit log has one clock");
     }
 
     /// Keeps the commit log in one mode, whatever its device does.
-    #[doc(hidden)]
     pub fn fix_mode(&self, mode: CommitMode) {
         self.policy.borrow_mut().fix(mode);
     }
 
-    #[doc(hidden)]
     pub fn mode(&self) -> CommitMode {
         match (self.policy.borrow().mode(), self.options.durability) {
             (CommitMode::Overlapped, Durability::Written) => CommitMode::Serial,

@@ -59,7 +59,6 @@ const LONE_GROUPS_MAX: u32 = 16;
 const FIXED_INTERVAL_NS: u64 = 1_000_000;
 
 /// When a core starts its next group commit.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommitMode {
     /// As soon as the previous one has completed.
@@ -71,7 +70,6 @@ pub enum CommitMode {
 }
 
 /// The caller's monotonic clock.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct Clock {
     pub now_ns: fn() -> u64,

@@ -61,7 +61,6 @@ impl Scan {
     }
 
     /// As [`Self::read`], but keeps up to `cache_bytes_max` in memory if the file has frames of many logs.
-    #[doc(hidden)]
     pub async fn read_elastic(
         disk: &dyn Disk,
         file: (usize, &str),

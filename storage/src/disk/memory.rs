@@ -19,7 +19,6 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use self::content::Content;
-#[doc(hidden)]
 pub use self::content::Damage;
 pub use self::executor::{Executor, pause};
 use self::faults::Faults;
@@ -109,13 +108,11 @@ impl MemoryDisk {
     }
 
     /// Sets [`Disk::forces_overlap`], which outlasts crashes.
-    #[doc(hidden)]
     pub fn force_overlap(&self) {
         self.state.borrow_mut().forces_overlap = true;
     }
 
     /// How many group commits have reached the disk before an earlier one of their file, in all runs.
-    #[doc(hidden)]
     pub fn overtaking_commits(&self) -> u64 {
         self.state.borrow().overtaking_commits
     }
@@ -194,7 +191,6 @@ impl MemoryDisk {
     }
 
     /// Damages a file in a way that outlasts crashes. Nothing happens if it does not exist.
-    #[doc(hidden)]
     pub fn damage(&self, path: &str, damage: Damage) {
         let mut state = self.state.borrow_mut();
         if let Some(content) = state.tree.find(path).ok().and_then(|node| state.files.get_mut(&node)) {
@@ -204,7 +200,6 @@ impl MemoryDisk {
     }
 
     /// Whether the file or one of its sectors fails to be read.
-    #[doc(hidden)]
     pub fn is_unreadable(&self, path: &str) -> bool {
         let state = self.state.borrow();
         let content = state.tree.find(path).ok().and_then(|node| state.files.get(&node));
@@ -216,7 +211,6 @@ impl MemoryDisk {
     }
 
     /// The number of open handles.
-    #[doc(hidden)]
     pub fn open_files(&self) -> usize {
         self.state.borrow().handles.values().sum::<u32>() as usize
     }

@@ -19,11 +19,9 @@ pub struct Slices {
 }
 
 /// A reader at the end of a log usually gets one.
-#[doc(hidden)]
 pub type Pieces = SmallVec<Piece, 1>;
 
 /// Like [`Slices`], but taking them from a tail needs no allocation.
-#[doc(hidden)]
 pub struct Batches {
     pub parts: Pieces,
     pub bytes: usize,

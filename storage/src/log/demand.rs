@@ -17,7 +17,6 @@ pub struct Demand {
 }
 
 /// What is known of a read without touching the disk.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct ReadEstimate {
     /// A lower byte limit returns nothing. It is the size of the first batch, if that is known.
@@ -27,7 +26,6 @@ pub struct ReadEstimate {
 }
 
 impl Log {
-    #[doc(hidden)]
     pub fn estimate_read(&self, offset: i64) -> ReadEstimate {
         let (state, bookmark) = (self.state.borrow(), self.bookmark(offset));
         let indexed =

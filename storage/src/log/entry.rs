@@ -13,7 +13,6 @@ use crate::segment::{OnDisk, Segment};
 const LISTED_PRODUCERS_MAX: usize = 64;
 
 /// What a checkpoint of one open log was derived from.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointMark {
     swaps: u64,
@@ -42,7 +41,6 @@ impl Log {
     }
 
     /// As [`Self::checkpoint`], but returns only what has changed since `mark`, and updates that.
-    #[doc(hidden)]
     pub fn checkpoint_since(&self, mark: &mut Option<CheckpointMark>) -> Option<Amendment> {
         let now = self.state.borrow_mut().start_checkpoint();
         let from_offset = match mark.replace(now) {

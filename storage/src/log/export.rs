@@ -64,7 +64,6 @@ impl ExportedSegment {
     }
 
     /// Fails if records are missing from `offset`, where its batches end, up to the next segment.
-    #[doc(hidden)]
     pub async fn check_end(&self, offset: i64) -> Result<(), Error> {
         self.log.check_gap(self.info.base_offset, self.info.bytes, offset..self.info.next_offset).await
     }

@@ -136,7 +136,6 @@ impl Log {
     }
 
     /// Whether appends have been rolled back since the last call.
-    #[doc(hidden)]
     #[inline]
     pub fn take_rollback(&self) -> bool {
         std::mem::take(&mut self.state.borrow_mut().has_unreported_rollback)

@@ -10,14 +10,12 @@ use crate::bulk::Rank;
 
 impl Log {
     /// Returns whether [`Self::release_idle_lease`] is due. Call this about every ten seconds.
-    #[doc(hidden)]
     pub fn check_idle_lease(&self) -> bool {
         self.commit.update_idleness(|it| it.after_check(self.end_offset()));
         self.has_idle_lease()
     }
 
     /// This counts as maintenance, and does nothing while other maintenance runs.
-    #[doc(hidden)]
     pub async fn release_idle_lease(&self) -> Result<(), Error> {
         let Some(_running) = self.try_start(Activity::Maintenance) else { return Ok(()) };
         let syncer = self.bulk_syncer(Rank::Last).await;

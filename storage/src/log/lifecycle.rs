@@ -136,7 +136,6 @@ impl Log {
     }
 
     /// The first half of [`Self::delete`], which starts no I/O: fences the log, and waits until it is idle.
-    #[doc(hidden)]
     pub async fn start_deletion(&self) {
         // Order: start closing before fencing, so that waiters woken by the fence do not treat it as a
         // failure.
@@ -147,7 +146,6 @@ impl Log {
     }
 
     /// The second half of [`Self::delete`], which renames the directory.
-    #[doc(hidden)]
     pub async fn finish_deletion(&self, id: Uuid) -> Result<Removal, Error> {
         assert!(self.fenced().is_some(), "{} is deleted while in use", self.dir);
         let new_name = suffixed_dir_name(&self.dir.topic, self.dir.partition, PartitionDirState::Deleted, id);

@@ -95,7 +95,6 @@ impl Log {
     }
 
     /// The aborted transactions among `slices`, which were read from `offset`.
-    #[doc(hidden)]
     pub async fn aborted_among(
         self: &Rc<Self>,
         offset: i64,

@@ -24,7 +24,6 @@ impl Log {
     }
 
     /// Like [`Self::check_files`], but returns the base offsets and errors of all such segments.
-    #[doc(hidden)]
     pub async fn find_lost_files(&self) -> Result<Vec<(i64, Error)>, Error> {
         let (expected, swaps): (Vec<_>, _) = {
             let state = self.state.borrow();
@@ -74,7 +73,6 @@ impl Log {
     /// has deleted, as if their files had vanished while the log was open, and returns their offsets. Call it
     /// right after opening. Records below `expired_offset` count as deleted, and so do those that `known` does not
     /// list if the log `is_compacted`.
-    #[doc(hidden)]
     pub async fn reinstate_missing_start(
         &self,
         known: &Entry,

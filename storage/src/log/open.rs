@@ -64,7 +64,6 @@ impl Log {
 
     /// As [`Self::open`] or [`Self::open_tiered`], for a log that is recovered, created and closed together
     /// with the others of `queue`.
-    #[doc(hidden)]
     pub fn open_in_bulk(
         queue: Rc<BulkQueue>,
         is_tiered: bool,

@@ -27,7 +27,6 @@ pub enum ReadOutcome {
 }
 
 /// The parameters of a read.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct ReadRequest {
     pub from: i64,
@@ -108,7 +107,6 @@ impl Log {
     }
 
     /// As [`Self::read_for_follower`], with a claim.
-    #[doc(hidden)]
     pub fn read_appended(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
         match self.read_recent_for_follower(request) {
             Some(slices) => ReadOutcome::Now(Ok(slices.into())),
@@ -119,14 +117,12 @@ impl Log {
     }
 
     /// As [`Self::read_range`], if the records are where their append left them in memory.
-    #[doc(hidden)]
     #[inline]
     pub fn read_recent(&self, request: ReadRequest) -> Option<Batches> {
         self.read_tails(&self.acknowledged_part(request))
     }
 
     /// As [`Self::read_appended`], if the records are where their append left them in memory.
-    #[doc(hidden)]
     pub fn read_recent_for_follower(&self, request: ReadRequest) -> Option<Batches> {
         let mut request = self.acknowledged_part(request);
         if self.state.borrow().fence.is_none() {
@@ -163,7 +159,6 @@ impl Log {
     }
 
     /// As [`Self::read`], with a claim. See [`Error::is_refusal`].
-    #[doc(hidden)]
     pub fn read_range(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
         let request = self.acknowledged_part(request);
         let ReadRequest { from, bytes_max, before, at_least_one, .. } = request;

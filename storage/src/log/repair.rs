@@ -13,7 +13,6 @@ use crate::verify::{LogLayout, SegmentLayout, has_gap_evidence, is_gap_accepted,
 
 impl Log {
     /// What the files hold now.
-    #[doc(hidden)]
     pub fn layout(&self) -> LogLayout {
         let state = self.state.borrow();
         let segments = state.segments.iter().enumerate().map(|(at, segment)| SegmentLayout {
@@ -42,26 +41,22 @@ impl Log {
 
     /// Whether a read fails at offsets that are missing between two segments, unless the log is or was compacted.
     /// By default it skips them, which is better only if no other replica can have them.
-    #[doc(hidden)]
     pub fn set_refuses_holes(&self, refuses_holes: bool) {
         self.state.borrow_mut().refuses_holes = refuses_holes;
     }
 
     /// The missing offsets at which a read has last failed.
-    #[doc(hidden)]
     pub fn refused_gap(&self) -> Option<Range<i64>> {
         self.state.borrow().rare.as_ref()?.refused_gap.clone()
     }
 
     /// The segments that recovery has found incomplete, until they are repaired.
-    #[doc(hidden)]
     pub fn holes(&self) -> Vec<i64> {
         self.state.borrow().rare.iter().flat_map(|it| it.holes.keys().copied()).collect()
     }
 
     /// Returns, once, an error if the log was opened without records that had been flushed. It names the segment
     /// that would start with them.
-    #[doc(hidden)]
     pub fn take_shortfall(&self) -> Option<Error> {
         self.state.borrow_mut().rare.as_mut()?.shortfall.take()
     }
@@ -73,7 +68,6 @@ impl Log {
     }
 
     /// Replaces the files of a segment, unless the log has swapped any since [`Self::swap_count`] was `swaps`.
-    #[doc(hidden)]
     pub async fn install(self: &Rc<Self>, replacement: &Replacement, swaps: u64) -> Result<(), Error> {
         let new = replacement.segment;
         let _maintenance = self.start(Activity::Maintenance).await?;

@@ -50,7 +50,6 @@ impl Log {
     }
 
     /// As [`Self::replay_leftover`], but shares its reads with the other logs of `loader`.
-    #[doc(hidden)]
     pub async fn replay_with(
         self: &Rc<Self>,
         loader: &FrameLoader,

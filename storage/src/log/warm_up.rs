@@ -16,13 +16,11 @@ use crate::syncer::Syncer;
 
 impl Log {
     /// Whether the log has yet to prepare its files for its first flush.
-    #[doc(hidden)]
     pub fn is_cold(&self) -> bool {
         self.bulk.is_some() && !self.state.borrow().is_warm
     }
 
     /// Whether appends become durable only after files are created or prepared.
-    #[doc(hidden)]
     #[inline]
     pub fn needs_file_work(&self) -> bool {
         self.is_cold() || self.lacks_file(self.state.borrow().active().base_offset)

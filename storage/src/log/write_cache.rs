@@ -71,14 +71,12 @@ impl WriteCache<'_> {
     }
 
     /// Whether the log has a marker file that it has not needed for a while.
-    #[doc(hidden)]
     pub fn is_idle(self, now_ns: u64) -> bool {
         let state = self.0.state.borrow();
         CacheState::of(&state).is_some_and(|it| it.is_idle(now_ns)) && state.fence.is_none()
     }
 
     /// Lets maintenance remove the marker file if the log is idle, so that a crash reports no loss.
-    #[doc(hidden)]
     pub fn rest_if_idle(self, now_ns: u64) {
         if self.is_idle(now_ns) {
             self.update(|it| it.phase = Phase::Resting);
@@ -86,13 +84,11 @@ impl WriteCache<'_> {
     }
 
     /// Call after an append. Returns true once per rest, and the caller must then call [`Self::wake`].
-    #[doc(hidden)]
     pub fn start_waking(self, now_ns: u64) -> bool {
         self.update(|it| it.start_waking(now_ns))
     }
 
     /// Lets maintenance write the marker file again.
-    #[doc(hidden)]
     pub fn wake(self) {
         self.update(|it| it.phase = Phase::Awake);
     }
@@ -112,13 +108,11 @@ impl WriteCache<'_> {
     }
 
     /// Whether the next append could get the offset of a lost record.
-    #[doc(hidden)]
     pub fn needs_gap(self) -> bool {
         self.may_have_lost() && CacheState::of(&self.0.state.borrow()).is_some_and(|it| it.gap_end.is_none())
     }
 
     /// Appends a gap over the `count` offsets that a lost cache could have held. The caller flushes it.
-    #[doc(hidden)]
     pub fn skip_offsets(self, count: i32, leader_epoch: i32, now_ms: i64) -> Result<(), AppendError> {
         self.0.append_gap(count, leader_epoch, now_ms)?;
         let gap_end = self.may_have_lost().then(|| self.0.end_offset());
@@ -127,7 +121,6 @@ impl WriteCache<'_> {
     }
 
     /// Whether the log has found a marker file, or has been asked to cache, since it was opened.
-    #[doc(hidden)]
     #[inline]
     pub fn was_used(self) -> bool {
         self.0.state.borrow().write_cache.is_some()

@@ -106,7 +106,6 @@ impl AbortedIndex {
 }
 
 /// What the catalogue knows of an index. Kafka's format has no checksum, and a missing file is an empty index.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AbortedDigest {
     /// The index starts with this many entries.

@@ -6,7 +6,6 @@ mod arbitrary_bytes;
 mod checkpoints;
 mod commit_log;
 mod compaction;
-mod compat;
 mod crash_recovery;
 mod faults;
 mod index_files;
