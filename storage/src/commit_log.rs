@@ -10,7 +10,7 @@
 //!   and fsync their segments, then the file header marks the region as no longer live, and only then is the
 //!   region reused.
 //! - Frames only duplicate batches, with their offsets. A log opened after a crash replays only the batches
-//!   beyond its end offset ([`Log::replay_leftover`](crate::log::Log::replay_leftover)).
+//!   beyond its end offset ([`Log::replay`](crate::log::Log::replay)).
 //! - A log writes frames only under a [lease](crate::lease), and the file is removed only after all its
 //!   leases are released.
 //!
@@ -43,10 +43,9 @@ mod source;
 mod space;
 mod sync_back;
 mod turns;
-mod whole_file;
 mod writer;
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::{Rc, Weak};
 
@@ -72,7 +71,6 @@ pub use self::scan::{Scan, ScanOptions};
 use self::space::Space;
 pub(crate) use self::sync_back::SyncRecorder;
 pub use self::turns::{TurnKind, Turns};
-pub use self::whole_file::LeftoverCommitLog;
 use self::writer::Writer;
 pub(crate) use self::writer::{Destination, Round, Staging};
 use crate::Error;
@@ -105,7 +103,6 @@ pub struct CommitLog {
     forwarder: Option<Forwarder>,
     /// The cores that share this commit log.
     active_cores: ActiveCores,
-    clock: OnceCell<Clock>,
     /// See [`Disk::forces_overlap`].
     forces_overlap: bool,
     /// None of these cells is borrowed across an await.
@@ -159,11 +156,7 @@ pub(crate) struct Membership {
     backlog: Cell<Entry>,
 }
 
-impl Membership {
-    pub(crate) fn new(member: Weak<dyn Member>) -> Self {
-        Self { member, regions: Default::default(), backlog: Cell::default() }
-    }
-}
+impl Membership {}
 
 impl CommitLog {
     /// As [`Self::with_limits`], with a file of up to `bytes` and the default limits otherwise.
@@ -171,14 +164,9 @@ impl CommitLog {
         Self::with_limits(disk, core, number, salt, Limits { file_bytes: bytes, ..Limits::default() })
     }
 
-    /// As [`Self::with_options`], with the default options.
-    pub fn with_limits(disk: Rc<dyn Disk>, core: u32, number: u64, salt: u64, limits: Limits) -> Rc<Self> {
-        Self::with_options(disk, (core, number), salt, limits, Options::default())
-    }
-
     /// `number` must exceed that of every commit log in the directory, and `salt` must be random. The file is
     /// created only when it is needed.
-    pub fn with_options(
+    pub fn new(
         disk: Rc<dyn Disk>,
         (core, number): (u32, u64),
         salt: u64,
@@ -188,7 +176,6 @@ impl CommitLog {
         assert!(limits.segment_write_bytes <= SEGMENT_WRITE_BYTES_MAX, "{limits:?}");
         let sharing = options.sharing.clone().filter(|it| it.host != core);
         Rc::new(Self {
-            clock: OnceCell::new(),
             forces_overlap: disk.forces_overlap(),
             disk,
             name: file_name(core, number),
@@ -196,7 +183,7 @@ impl CommitLog {
             salt,
             limits,
             writer: RefCell::default(),
-            policy: RefCell::default(),
+            policy: RefCell::new(Policy::new(options.fixed_mode)),
             regions: RefCell::new(Regions::new(limits.file_bytes)),
             space: RefCell::default(),
             backlog: RefCell::new(Backlog::new(limits, options.cores)),

@@ -97,6 +97,8 @@ pub struct Task {
     pub cleanable: Cleanable,
     pub delete_retention_ms: i64,
     pub now_ms: i64,
+    /// Tombstones and markers are removed only if their delete horizon is this or earlier.
+    pub expired_ms: i64,
     /// Memory limit of the key map. `key_load` is its maximum load factor.
     pub key_bytes_max: usize,
     pub key_load: f64,

@@ -111,11 +111,6 @@ pub trait Disk {
     fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>>;
     /// Fsyncs a directory, which makes creations, renames and removals in it durable.
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>>;
-    /// Makes all completed direct writes durable, as a [`File::sync`] of every file would. It fails where the
-    /// filesystem is not known to guarantee that.
-    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
-        Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
-    }
     /// Makes the completed writes to these open files durable with one shared sync, and returns a result for
     /// each. A file needs an fsync of its own after any error but that of a failed device.
     fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {

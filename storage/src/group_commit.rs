@@ -27,9 +27,7 @@ const BUSY_WRITES_MAX: usize = 8;
 pub trait FlushObserver {
     fn flush_began(&self);
     /// Called instead while an earlier flush of the log has not ended.
-    fn second_flush_began(&self) {
-        self.flush_began();
-    }
+    fn second_flush_began(&self);
     /// Also called if the flush failed or had nothing to do.
     fn flush_ended(self: Rc<Self>, log: &Rc<Log>, flushed: Flushed);
 }

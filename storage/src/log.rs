@@ -39,7 +39,6 @@ mod read;
 mod read_ahead;
 mod readers;
 mod recent_writers;
-mod rejected;
 mod remove;
 mod repair;
 mod replay;
@@ -62,7 +61,7 @@ use protocol::records::batch::NO_TIMESTAMP;
 
 use self::activity::{Activities, Activity};
 pub use self::append::{AppendError, Appended, Offsets, Stamp};
-pub use self::batches::{Batches, Pieces, Slices};
+pub use self::batches::{Pieces, Slices};
 use self::commit::CommitState;
 use self::deferred::{DeferredJob, Pauses};
 use self::deletions::Deletions;
@@ -74,8 +73,7 @@ pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, rec
 pub use self::read::{ReadOutcome, ReadRequest};
 use self::readers::Readers;
 use self::recent_writers::RecentWriters;
-use self::rejected::RejectedProducers;
-pub use self::replay::{DiscardedRange, EarlierFiles};
+pub use self::replay::EarlierFiles;
 use self::scheduling::Scheduling;
 use self::snapshots::Snapshots;
 use self::start_offsets::StartOffsets;
@@ -168,7 +166,6 @@ struct RareState {
     refused_gap: Option<std::ops::Range<i64>>,
     /// Maintenance jobs that failed and will be retried.
     deferred: Vec<DeferredJob>,
-    rejected: RejectedProducers,
     /// Tracked from the first entry that omits producers.
     recent_writers: Option<RecentWriters>,
     producer_corruption: Option<Error>,
@@ -177,8 +174,7 @@ struct RareState {
 struct Undo {
     last_offset: i64,
     producer_id: i64,
-    /// Producer epoch and base sequence of the batch, if it has them.
-    sequence: Option<(i16, i32)>,
+    has_sequence: bool,
     before: Option<Producer>,
 }
 
@@ -308,21 +304,15 @@ impl Log {
         self.state.borrow_mut().producers.replicated_up_to(high_watermark);
     }
 
-    /// Removes producers that have been idle for too long.
-    pub fn expire_producers(&self, now_ms: i64) {
-        let expiry_ms = self.config().producer_expiry_ms;
-        self.state.borrow_mut().producers.expire(now_ms, expiry_ms);
-    }
-
     /// Lets a producer continue at any sequence number, as if it had expired, unless it is in a transaction.
     pub fn forget_producer(&self, producer_id: i64) {
         self.state.borrow_mut().producers.forget(producer_id);
     }
 
-    /// One short step of [`Self::expire_producers`]. Returns the producer id at which the next one starts.
-    pub fn expire_producers_from(&self, from_id: i64, now_ms: i64) -> Option<i64> {
+    /// One short step of removing idle producers. Returns the producer id at which the next one starts.
+    pub fn expire_producers(&self, from_id: i64, now_ms: i64) -> Option<i64> {
         let expiry_ms = self.config().producer_expiry_ms;
-        self.state.borrow_mut().producers.expire_from(from_id, now_ms, expiry_ms)
+        self.state.borrow_mut().producers.expire(from_id, now_ms, expiry_ms)
     }
 
     /// The leader epoch of the last batch, or the one assigned since.

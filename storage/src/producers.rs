@@ -290,16 +290,9 @@ impl Producers {
         self.unreplicated.retain(|first_offset, _| later.unreplicated.contains_key(first_offset));
     }
 
-    /// Removes producers that have been idle for `expiry_ms` and have no open transaction.
-    pub fn expire(&mut self, now_ms: i64, expiry_ms: i64) {
-        let mut next = Some(i64::MIN);
-        while let Some(from_id) = next {
-            next = self.expire_from(from_id, now_ms, expiry_ms);
-        }
-    }
-
-    /// One step of [`Self::expire`]. Returns the producer id at which the next one starts.
-    pub(crate) fn expire_from(&mut self, from_id: i64, now_ms: i64, expiry_ms: i64) -> Option<i64> {
+    /// One short step of removing the producers that have been idle for `expiry_ms` and have no open transaction.
+    /// Returns the producer id at which the next one starts.
+    pub fn expire(&mut self, from_id: i64, now_ms: i64, expiry_ms: i64) -> Option<i64> {
         let (mut expired, mut next) = (Vec::new(), None);
         for (visited, (id, producer)) in self.entries.iter_from(from_id).enumerate() {
             if visited == EXPIRY_STEP_PRODUCERS {

@@ -157,6 +157,7 @@ fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
                 file_bytes: size(COMMIT_LOG_BYTES) as u64,
                 unwritten_bytes: size(UNWRITTEN_BYTES),
                 segment_write_bytes: size(SEGMENT_WRITE_BYTES),
+                ..Limits::default()
             };
             let is_default = |key| own.given(key).or(values.given(key)).is_none();
             let is_commit_log_elastic = is_default(COMMIT_LOG_BYTES) && is_default(UNWRITTEN_BYTES);

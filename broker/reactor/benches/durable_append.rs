@@ -17,7 +17,7 @@ use reactor::runtime::Main;
 use reactor::{Kind, Plan, host, start};
 use rustix::time::{ClockId, clock_gettime};
 use storage::cache::TailCache;
-use storage::commit_log::CommitLog;
+use storage::commit_log::{CommitLog, Limits, Options};
 use storage::disk::Class;
 use storage::log::{Log, LogConfig, LogIdentity, Offsets, Stamp};
 
@@ -46,7 +46,8 @@ async fn append_for(time: Duration) {
     let disk = host().disks().remove(0);
     let dir = LogIdentity { topic: "probe".to_owned(), partition: 0, topic_id: Uuid([1; 16]) };
     let cache = Rc::new(TailCache::new(16 << 20));
-    let commit_log = CommitLog::new(disk.clone(), 0, 1, host().random(), 32 << 20);
+    let limits = Limits { file_bytes: 32 << 20, ..Limits::default() };
+    let commit_log = CommitLog::new(disk.clone(), (0, 1), host().random(), limits, Options::default());
     commit_log.prepare().await.unwrap();
     let log = Log::open(disk, dir, LogConfig::default(), None, cache, host().wall_ms()).await.unwrap();
     log.commit_with(commit_log.clone());

@@ -15,7 +15,7 @@ use storage::disk::{
 
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, DirOps, Span};
-use crate::file_system_sync::{Request, Syncer, declined, is_declined, sync_everything};
+use crate::file_system_sync::{Request, Syncer, declined, is_declined};
 use crate::fsyncs;
 use crate::pool::Priority;
 
@@ -161,14 +161,6 @@ impl Disk for BlockingDisk {
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let (ops, path) = (self.ops.clone(), path.to_owned());
         Box::pin(fsyncs::timed(self.threads.run(move || ops.sync(&path))))
-    }
-
-    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
-        if !self.direct || self.threads.ctx.shared.dirs[self.dir()].file_system.shared_sync.is_none() {
-            return Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())));
-        }
-        let (thread, ops) = (self.threads.syncer().thread(), self.ops.clone());
-        Box::pin(fsyncs::timed(thread.run(self.threads.ctx.mailbox(), move || sync_everything(&ops))))
     }
 
     fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {

@@ -250,12 +250,6 @@ fn commit(
     })
 }
 
-/// Syncs the entire filesystem, with all other programs' files.
-pub(crate) fn sync_everything(ops: &DirOps) -> io::Result<()> {
-    let file = ops.open_on_device(META_PROPERTIES).filter(|_| !ops.spans_devices()).ok_or_else(declined)?;
-    serve(Instant::now(), || sync_with(syncfs(&file).map_err(io::Error::from), || file.sync_all()))
-}
-
 /// `syncfs` reports the write-back error of any program's file, however old, so its failure only means that
 /// each log has to fsync its own. That loses no error: the kernel tracks a file's errors apart from its
 /// filesystem's, and a log keeps the descriptor that it wrote through until the data is synced.

@@ -224,7 +224,7 @@ impl Partition {
         self.end_tiering(&log);
         let limits = self.settings.borrow().untiered_retention_limits();
         self.expire_unreachable_records(&log, &limits);
-        let expired = log.expire_below(self.high_watermark(&log), limits, host().wall_ms()).await;
+        let expired = log.expire(self.high_watermark(&log), limits, host().wall_ms()).await;
         self.notify_offsets();
         match expired {
             Ok(due) if due.segments > 0 => {

@@ -176,8 +176,8 @@ impl Recovery {
         let (mut files, mut all) = (Vec::new(), BTreeMap::<PartitionId, Leftover>::new());
         for (dir, name) in names {
             let (cache_bytes, cache_bytes_max) = budget.cache_of(listed, (dir, name));
-            let options = ScanOptions { cache_bytes, is_salvaging: true };
-            let scan = Scan::read_elastic(&*disks[dir], (dir, name), options, cache_bytes_max).await;
+            let options = ScanOptions { cache_bytes, cache_bytes_max, is_salvaging: true };
+            let scan = Scan::read(&*disks[dir], (dir, name), options, &mut |_| {}).await;
             let Scan { file, logs } = scan.map_err(self.failed(dir))?;
             recovery_report::report_commit_log(&self.dirs[dir].0, &file);
             files.push(file);
@@ -261,7 +261,7 @@ impl OpenDir {
         // explains them is for the next start to decide, which knows the topic's policy.
         log.reinstate_missing_start(&entry, 0, false).await?;
         let end_offset = log.end_offset();
-        let losses = log.replay_with(loader, &replay.leftover, earlier, now_ms).await?;
+        let losses = log.replay(loader, &replay.leftover, earlier, now_ms).await?;
         let is_corruption = |loss: &&Loss| !matches!(loss.cause, LossCause::Discarded(_));
         let (corruption, records): (Vec<_>, _) =
             (losses.iter().filter(is_corruption).cloned().collect(), log.end_offset() - end_offset);

@@ -30,14 +30,6 @@ impl EarlierFile {
         Self { dir, name: name.to_owned(), corruption, torn, error, is_legacy, id, holes }
     }
 
-    /// The first corruption that a copy of a running broker does not explain.
-    pub(super) fn first_corruption(&self) -> Option<&Corruption> {
-        let is_from_copy = |corruption: &&Corruption| {
-            self.holes.iter().any(|hole| hole.is_between_regions && hole.position == corruption.position)
-        };
-        self.corruption.iter().find(|corruption| !is_from_copy(corruption))
-    }
-
     /// Whether it lacks frames and its version is not known to have leases, so that logs without one may
     /// need it.
     pub fn concerns_all_logs(&self) -> bool {
@@ -46,7 +38,7 @@ impl EarlierFile {
 
     /// Records that frames of any log may be missing.
     pub(super) fn add_unbounded_corruption(&mut self, corruption: Corruption) {
-        self.holes.push(Hole { position: corruption.position, before: AFTER_ALL, is_between_regions: false });
+        self.holes.push(Hole { position: corruption.position, before: AFTER_ALL });
         self.corruption.push(corruption);
     }
 }

@@ -54,10 +54,8 @@ impl CommitLog {
     pub fn tick(&self) {
         self.space.borrow_mut().tick(self.writer.borrow().last_written());
         let logs = self.members.len();
-        self.regions
-            .borrow_mut()
-            .set_limit(self.options.file_bytes(self.limits, self.active_cores.logs().max(logs)));
-        self.backlog.borrow_mut().tick(self.options.unwritten_bytes(self.limits, logs));
+        self.regions.borrow_mut().set_limit(self.limits.file_bytes_for(self.active_cores.logs().max(logs)));
+        self.backlog.borrow_mut().tick(self.limits.unwritten_bytes_for(logs));
         self.active_cores.tick();
         self.forwarder.iter().for_each(|it| it.tick());
     }

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::Peers;
+use super::{Clock, CommitMode, Peers};
 use crate::config::Durability;
 
 /// With many logs, one tail is written for every this many bytes that are committed.
@@ -14,8 +14,12 @@ const FILE_BYTES_PER_LOG: u64 = 80 << 10;
 pub struct Limits {
     /// The file grows up to this size as needed. This bounds how much startup has to read after a crash.
     pub file_bytes: u64,
+    /// With many logs, `file_bytes` rises up to this, if it is larger.
+    pub file_bytes_max: u64,
     /// Memory budget for the tails of all logs.
     pub unwritten_bytes: usize,
+    /// With many logs, `unwritten_bytes` rises up to this, if it is larger.
+    pub unwritten_bytes_max: usize,
     /// A tail is written to its segment when it approaches this size. Zero means that no batch goes to the
     /// commit log.
     pub segment_write_bytes: usize,
@@ -23,27 +27,32 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { file_bytes: 128 << 20, unwritten_bytes: 24 << 20, segment_write_bytes: 1 << 20 }
+        Self {
+            file_bytes: 128 << 20,
+            file_bytes_max: 0,
+            unwritten_bytes: 24 << 20,
+            unwritten_bytes_max: 0,
+            segment_write_bytes: 1 << 20,
+        }
     }
 }
 
 #[derive(Clone)]
 pub struct Options {
-    /// With many logs, [`Limits::file_bytes`] rises up to this, if it is larger.
-    pub file_bytes_max: u64,
-    /// Likewise for [`Limits::unwritten_bytes`].
-    pub unwritten_bytes_max: usize,
     /// With [`Durability::Written`], groups are fsynced only after each tick.
     pub durability: Durability,
     /// How many cores write to the disk. They divide the background writes that depend only on time.
     pub cores: usize,
     pub sharing: Option<Sharing>,
+    /// Lets the commit log adapt to its device. Without a clock, groups neither overlap nor are spaced.
+    pub clock: Option<Clock>,
+    /// Keeps the commit log in one mode, whatever its device does.
+    pub fixed_mode: Option<CommitMode>,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        let durability = Durability::Synced;
-        Self { file_bytes_max: 0, unwritten_bytes_max: 0, durability, cores: 1, sharing: None }
+        Self { durability: Durability::Synced, cores: 1, sharing: None, clock: None, fixed_mode: None }
     }
 }
 
@@ -61,14 +70,16 @@ impl Options {
     pub(crate) fn share_of(&self, limit: usize) -> usize {
         (limit / self.cores.div_ceil(8).max(1)).max(1)
     }
+}
 
+impl Limits {
     /// The size limit of a file with the frames of this many logs.
-    pub(super) fn file_bytes(&self, limits: Limits, logs: usize) -> u64 {
-        (logs as u64 * FILE_BYTES_PER_LOG).min(self.file_bytes_max).max(limits.file_bytes)
+    pub(super) fn file_bytes_for(&self, logs: usize) -> u64 {
+        (logs as u64 * FILE_BYTES_PER_LOG).min(self.file_bytes_max).max(self.file_bytes)
     }
 
     /// The budget for the tails of this many logs. Tails that are written in turn are half full on average.
-    pub(super) fn unwritten_bytes(&self, limits: Limits, logs: usize) -> usize {
-        (logs * PACED_WRITE_BYTES).min(self.unwritten_bytes_max).max(limits.unwritten_bytes)
+    pub(super) fn unwritten_bytes_for(&self, logs: usize) -> usize {
+        (logs * PACED_WRITE_BYTES).min(self.unwritten_bytes_max).max(self.unwritten_bytes)
     }
 }

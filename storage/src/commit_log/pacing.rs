@@ -3,22 +3,11 @@
 use std::time::Duration;
 
 use super::policy::LARGE_GROUP_BYTES;
-use super::{Clock, CommitLog, CommitMode};
+use super::{CommitLog, CommitMode};
 use crate::config::Durability;
 use crate::disk::LocalFuture;
 
 impl CommitLog {
-    /// Lets the commit log adapt to its device. Call this once, before the first flush. Without a clock,
-    /// groups neither overlap nor are spaced.
-    pub fn set_clock(&self, clock: Clock) {
-        assert!(self.clock.set(clock).is_ok(), "a commit log has one clock");
-    }
-
-    /// Keeps the commit log in one mode, whatever its device does.
-    pub fn fix_mode(&self, mode: CommitMode) {
-        self.policy.borrow_mut().fix(mode);
-    }
-
     pub fn mode(&self) -> CommitMode {
         match (self.policy.borrow().mode(), self.options.durability) {
             (CommitMode::Overlapped, Durability::Written) => CommitMode::Serial,
@@ -27,11 +16,11 @@ impl CommitLog {
     }
 
     pub(crate) fn now_ns(&self) -> Option<u64> {
-        self.clock.get().map(|clock| (clock.now_ns)())
+        self.options.clock.map(|clock| (clock.now_ns)())
     }
 
     pub(crate) fn recent_ns(&self) -> Option<u64> {
-        self.clock.get().map(|clock| (clock.recent_ns)())
+        self.options.clock.map(|clock| (clock.recent_ns)())
     }
 
     /// Records a flush that bypassed the commit log and has just completed.
@@ -57,7 +46,7 @@ impl CommitLog {
 
     /// The delay before the next group, if it needs one. `has_bytes` tells whether it reaches a size.
     pub(crate) fn spacing(&self, has_bytes: impl FnOnce(usize) -> bool) -> Option<LocalFuture<'static, ()>> {
-        let (start_ns, clock) = (self.policy.borrow().next_start_ns()?, self.clock.get()?);
+        let (start_ns, clock) = (self.policy.borrow().next_start_ns()?, self.options.clock?);
         let delay = Duration::from_nanos(start_ns.saturating_sub((clock.now_ns)()));
         (!delay.is_zero() && !has_bytes(LARGE_GROUP_BYTES)).then(|| (clock.sleep)(delay))
     }

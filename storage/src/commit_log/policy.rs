@@ -99,8 +99,8 @@ struct Throttle {
 }
 
 impl Policy {
-    pub(super) fn fix(&mut self, mode: CommitMode) {
-        self.fixed = Some(mode);
+    pub(super) fn new(fixed: Option<CommitMode>) -> Self {
+        Self { fixed, ..Self::default() }
     }
 
     pub(super) fn mode(&self) -> CommitMode {

@@ -275,7 +275,7 @@ impl Verdict {
             self.corrupt_frames.extend(&group.corrupt_frames);
             if group.has_unknown_frames {
                 let (position, before) = (group.position, group.order());
-                self.holes.push(Hole { position, before, is_between_regions: false });
+                self.holes.push(Hole { position, before });
             }
         }
         self.in_sequence.iter_mut().for_each(|it| it.sort_unstable_by_key(|group| group.start));
@@ -288,8 +288,6 @@ pub(super) struct Hole {
     pub(super) position: u64,
     /// Groups from here on were written after the missing frames.
     pub(super) before: WriteOrder,
-    /// A copy of a running broker has such holes, because it has regions of different moments.
-    pub(super) is_between_regions: bool,
 }
 
 /// Validates all live groups of a file of `file_bytes`.
@@ -309,8 +307,7 @@ pub(super) fn validate(file: &FileHeader, file_bytes: u64, mut groups: Vec<Found
     let is_short = file_bytes < super::regions::region_position(file.regions.into(), file.region_bytes);
     if is_short || lacks_last || sequel == Sequel::Corrupt {
         let position = if is_short { file_bytes } else { end };
-        let is_between_regions = !is_short && sequel != Sequel::Corrupt;
-        verdict.holes.push(Hole { position, before: AFTER_ALL, is_between_regions });
+        verdict.holes.push(Hole { position, before: AFTER_ALL });
     }
     verdict
 }
@@ -343,8 +340,7 @@ fn hole_before(
         None => is_first_in_region && group.header.number.generation == file.first_generation,
     };
     let position = previous.map_or(group.position, FoundGroup::end);
-    let is_between_regions = is_first_in_region || group.is_overtaken;
-    (!is_continuous).then_some(Hole { position, before: group.order(), is_between_regions })
+    (!is_continuous).then_some(Hole { position, before: group.order() })
 }
 
 /// Sequence numbers wrap around.

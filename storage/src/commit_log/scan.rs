@@ -14,14 +14,14 @@ use super::format::{
     FileHeader, GROUP_BYTES_MAX, GroupHeader, SERIAL_VERSION, parse_file_name, stated_version,
 };
 use super::leftover::{Leftover, LogKey, Runs};
-use super::legacy;
+use super::legacy::{self, Frame};
 use super::region_scan::{FoundFrame, FoundGroup, Hole, scan_region, validate};
 use super::regions::region_position;
 use super::source::Source;
 use crate::Error;
 use crate::disk::{BLOCK_BYTES, Class, Disk, File, Mode};
 use crate::format::{COMMIT_LOG_VERSION, Corruption};
-use crate::lease::CommitLogId;
+use crate::lease::{CommitLogId, LeaseFiles};
 
 /// The core in the name of a file with which version 2 marked a move between cores. It is no commit log.
 const MOVE_MARKER_CORE: u32 = u32::MAX;
@@ -37,6 +37,8 @@ const CACHE_BYTES_PER_LOG: usize = 64 << 10;
 pub struct ScanOptions {
     /// How much of the newest regions stays in memory for the replay.
     pub cache_bytes: usize,
+    /// With frames of many logs, `cache_bytes` rises up to this, if it is larger.
+    pub cache_bytes_max: usize,
     /// Treats blocks that the device cannot read as corruption, and takes what is intact of earlier versions.
     pub is_salvaging: bool,
 }
@@ -57,33 +59,13 @@ impl Scan {
         options: ScanOptions,
         visit: &mut dyn FnMut(&FoundFrame<'_>),
     ) -> Result<Self, Error> {
-        Self::read_within(disk, (dir, name), options, options.cache_bytes, visit).await
-    }
-
-    /// As [`Self::read`], but keeps up to `cache_bytes_max` in memory if the file has frames of many logs.
-    pub async fn read_elastic(
-        disk: &dyn Disk,
-        file: (usize, &str),
-        options: ScanOptions,
-        cache_bytes_max: usize,
-    ) -> Result<Self, Error> {
-        Self::read_within(disk, file, options, cache_bytes_max, &mut |_| {}).await
-    }
-
-    async fn read_within(
-        disk: &dyn Disk,
-        (dir, name): (usize, &str),
-        options: ScanOptions,
-        cache_bytes_max: usize,
-        visit: &mut dyn FnMut(&FoundFrame<'_>),
-    ) -> Result<Self, Error> {
         let mut scan = Self { file: EarlierFile::new(dir, name), logs: BTreeMap::new() };
         if parse_file_name(name).is_some_and(|(core, _)| core == MOVE_MARKER_CORE) {
             scan.file.is_legacy = true;
             return Ok(scan);
         }
         let read = async {
-            let reader = Reader::open(disk, name, options, cache_bytes_max).await?;
+            let reader = Reader::open(disk, name, options).await?;
             scan.read_any_version(&reader, visit).await?;
             Ok(reader.first_skipped.get())
         };
@@ -100,6 +82,11 @@ impl Scan {
             Err(error) => return Err(error),
         }
         Ok(scan)
+    }
+
+    /// The frames of a file of version 1 or 2. Those of each log are in write order.
+    pub fn legacy_frames(&self) -> impl Iterator<Item = Frame> {
+        self.logs.values().flat_map(|it| it.legacy_frames(self.file.dir, &LeaseFiles::default()).0)
     }
 
     async fn read_any_version(
@@ -197,25 +184,19 @@ struct Reader<'a> {
     name: &'a str,
     bytes: u64,
     options: ScanOptions,
-    cache_bytes_max: usize,
     /// The position of the first block that could not be read.
     first_skipped: Cell<Option<u64>>,
 }
 
 impl<'a> Reader<'a> {
-    async fn open(
-        disk: &dyn Disk,
-        name: &'a str,
-        options: ScanOptions,
-        cache_bytes_max: usize,
-    ) -> Result<Self, Error> {
+    async fn open(disk: &dyn Disk, name: &'a str, options: ScanOptions) -> Result<Self, Error> {
         let file = disk.open(name, Mode::Direct).await.map_err(|error| Error::opening(name, error))?;
         let bytes = file.len().await.map_err(|error| Error::io(name, error))?;
-        Ok(Self { file, name, bytes, options, cache_bytes_max, first_skipped: Cell::new(None) })
+        Ok(Self { file, name, bytes, options, first_skipped: Cell::new(None) })
     }
 
     fn cache_bytes(&self, logs: usize) -> usize {
-        (logs * CACHE_BYTES_PER_LOG).max(self.options.cache_bytes).min(self.cache_bytes_max)
+        (logs * CACHE_BYTES_PER_LOG).min(self.options.cache_bytes_max).max(self.options.cache_bytes)
     }
 
     async fn read(&self, position: u64, bytes: u64) -> Result<Bytes, Error> {

@@ -210,6 +210,13 @@ impl MemoryDisk {
         self.state.borrow().faults.counters.clone()
     }
 
+    /// Makes all completed writes durable, as a [`File::sync`] of every file would.
+    pub fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
+        let marks: Vec<_> =
+            self.state.borrow_mut().files.iter_mut().map(|(node, file)| (*node, file.sync_mark())).collect();
+        self.sync_marks(marks)
+    }
+
     /// The number of open handles.
     pub fn open_files(&self) -> usize {
         self.state.borrow().handles.values().sum::<u32>() as usize
@@ -473,12 +480,6 @@ impl Disk for MemoryDisk {
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let name = path.to_owned();
         self.run_operation(Operation::SyncDir, path, move |state| state.sync_dir(&name))
-    }
-
-    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
-        let marks: Vec<_> =
-            self.state.borrow_mut().files.iter_mut().map(|(node, file)| (*node, file.sync_mark())).collect();
-        self.sync_marks(marks)
     }
 
     fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {

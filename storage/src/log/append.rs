@@ -82,12 +82,7 @@ impl Log {
     /// offsets, but is neither durable nor visible. Call [`Self::needs_flush`] and [`Self::durable`] before
     /// the next await.
     pub fn append(&self, batch: &[u8], stamp: Stamp, now_ms: i64) -> Result<Appended, AppendError> {
-        if let Err(error) = self.check_writable() {
-            if error.is_full() {
-                self.expect_retry(batch);
-            }
-            return Err(error.into());
-        }
+        self.check_writable()?;
         let config = self.config();
         let mut info = BatchInfo::of_single_batch(batch, stamp.offsets)?;
         let mut state = self.state.borrow_mut();
@@ -138,14 +133,6 @@ impl Log {
         drop(state);
         self.keep_appended();
         Ok(())
-    }
-
-    /// Notes that a batch was rejected with a retriable error, so that its producer's later batches cannot
-    /// overtake it.
-    pub fn expect_retry(&self, batch: &[u8]) {
-        if let Ok(info) = BatchInfo::of_single_batch(batch, Offsets::Assign) {
-            self.state.borrow_mut().record_rejection(&info.origin);
-        }
     }
 
     /// Whether the batch is a retry of one in the log, so that [`Self::append`] would store nothing.
@@ -209,7 +196,6 @@ impl State {
                 CheckMarker::CoordinatorFenced => Err(AppendError::CoordinatorFenced),
             },
             BatchOrigin::Producer(batch) => match self.producers.check(batch) {
-                Check::Append if self.overtakes_rejected(batch) => Err(AppendError::OutOfOrderSequence),
                 Check::Append => Ok(None),
                 Check::OutOfOrder => Err(AppendError::OutOfOrderSequence),
                 Check::InvalidEpoch => Err(AppendError::InvalidProducerEpoch),
@@ -253,14 +239,8 @@ impl State {
             {
                 recent.record(producer_id, before, &self.producers, info.base_offset);
             }
-            let sequence = match &info.origin {
-                BatchOrigin::Producer(batch) if batch.base_sequence >= 0 => {
-                    Some((batch.epoch, batch.base_sequence))
-                }
-                _ => None,
-            };
-            self.undo.push(Undo { last_offset: info.last_offset, producer_id, sequence, before });
-            self.clear_rejection(producer_id);
+            let has_sequence = matches!(&info.origin, BatchOrigin::Producer(it) if it.base_sequence >= 0);
+            self.undo.push(Undo { last_offset: info.last_offset, producer_id, has_sequence, before });
         }
         let segment = self.segments.last_mut().expect("a log has a segment");
         let open = segment.open.as_mut().expect("the active segment is open");

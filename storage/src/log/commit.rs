@@ -268,12 +268,6 @@ impl Log {
         self.release_lease(is_stale, &self.bulk_syncer(Rank::Last).await).await
     }
 
-    /// Makes the frames of a closed log obsolete. Closing does so too, unless it fails.
-    pub async fn revoke_committed(&self) -> Result<(), Error> {
-        assert!(self.is_running(Activity::Close), "the log must be closed before its batches are revoked");
-        if self.needs_commit_log() { Ok(()) } else { self.release_lease(|_| true, &self.syncer()).await }
-    }
-
     /// Fsyncs the durable batches in their segments, and then durably releases the lease if it `is_due`.
     pub(super) async fn release_lease(
         &self,

@@ -71,17 +71,6 @@ impl Log {
         task: Task,
         hooks: CompactionHooks,
     ) -> LocalFuture<'static, Result<CompactionStats, Error>> {
-        self.compact_expiring(task.now_ms, task, hooks)
-    }
-
-    /// As [`Self::compact`], but removes tombstones and markers only if their delete horizon is `expired_ms`
-    /// or earlier.
-    pub fn compact_expiring(
-        self: &Rc<Self>,
-        expired_ms: i64,
-        task: Task,
-        hooks: CompactionHooks,
-    ) -> LocalFuture<'static, Result<CompactionStats, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
             log.activity_changes.until_true(|| !log.is_running(Activity::Truncate)).await;
@@ -89,8 +78,7 @@ impl Log {
             let Some(_running) = log.try_start(Activity::Compact) else {
                 return Err(Error::Fenced("a compaction is already in progress".to_owned()));
             };
-            let mut compaction =
-                Compaction { log: &log, expired_ms, task, hooks, stats: CompactionStats::default() };
+            let mut compaction = Compaction { log: &log, task, hooks, stats: CompactionStats::default() };
             match compaction.run().await {
                 // A truncation aborted the compaction, which is not a failure.
                 Err(_) if log.is_running(Activity::Truncate) => {}
@@ -130,7 +118,6 @@ impl Log {
 
 struct Compaction<'a> {
     log: &'a Rc<Log>,
-    expired_ms: i64,
     task: Task,
     hooks: CompactionHooks,
     stats: CompactionStats,
@@ -156,7 +143,7 @@ impl Compaction<'_> {
             last_written: last_written(&self.log.producers()),
             end: next_offset.max(last.next_offset),
             now_ms: self.task.now_ms,
-            expired_ms: self.expired_ms,
+            expired_ms: self.task.expired_ms,
             delete_retention_ms: self.task.delete_retention_ms,
             decompressor: Decompressor::new(),
             records_read: 0,

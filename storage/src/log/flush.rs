@@ -32,21 +32,16 @@ impl Log {
         })
     }
 
-    /// Runs one step of [`Self::flush`] and returns what it made durable.
-    pub fn flush_once(self: &Rc<Self>) -> LocalFuture<'static, Flushed> {
-        let log = Rc::clone(self);
-        Box::pin(async move { log.flush_step().await })
-    }
-
-    async fn flush_step(&self) -> Flushed {
+    async fn flush_step(&self) {
         if let Some(commit_log) = self.commit_log()
-            && let Staging::Staged(group, flushed) = self.stage(commit_log.frame_bytes_max())
+            && let Staging::Staged(group, _) = self.stage(commit_log.frame_bytes_max())
         {
             // Other ready tasks may join the group.
             futures_lite::future::yield_now().await;
-            return if commit_log.commit(group).await { flushed } else { Flushed::default() };
+            commit_log.commit(group).await;
+        } else {
+            self.flush_directly().await;
         }
-        self.flush_directly().await
     }
 
     /// Writes the oldest pending batches to their segment, together with any earlier batches in its tail.
@@ -204,9 +199,6 @@ impl State {
         self.active_mut().roll_back();
         while self.undo.last().is_some_and(|undo| undo.last_offset >= durable_offset) {
             let undo = self.undo.pop().expect("the undo log is not empty");
-            if let Some(first) = undo.sequence.filter(|_| undo.before.is_none()) {
-                self.record_rollback(undo.producer_id, first);
-            }
             self.producers.roll_back(undo.producer_id, undo.before);
         }
         let epoch = self.epochs.latest();
@@ -229,7 +221,7 @@ impl State {
             let undo = &self.undo[at];
             let previous = undo.before.as_ref().and_then(|before| before.last_batch());
             let is_covered = undo.last_offset < self.end.durable()
-                && undo.sequence.is_some()
+                && undo.has_sequence
                 && previous.is_some_and(|previous| previous.last_offset >= self.end.last_write());
             if !is_covered {
                 self.undo.swap(kept, at);

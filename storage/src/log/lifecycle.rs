@@ -125,17 +125,7 @@ impl Log {
         open.is_some_and(|open| matches!(open.on_disk, OnDisk::Unopened))
     }
 
-    /// Takes the log out of use by durably renaming its directory with a `-delete` suffix. `id` makes the
-    /// name unique. The caller then steps through the [`Removal`], now or after a restart.
-    pub fn delete(self: &Rc<Self>, id: Uuid) -> LocalFuture<'static, Result<Removal, Error>> {
-        let log = Rc::clone(self);
-        Box::pin(async move {
-            log.start_deletion().await;
-            log.finish_deletion(id).await
-        })
-    }
-
-    /// The first half of [`Self::delete`], which starts no I/O: fences the log, and waits until it is idle.
+    /// Fences the log for [`Self::finish_deletion`], and waits until it is idle. Starts no I/O.
     pub async fn start_deletion(&self) {
         // Order: start closing before fencing, so that waiters woken by the fence do not treat it as a
         // failure.
@@ -145,7 +135,8 @@ impl Log {
         closed.await;
     }
 
-    /// The second half of [`Self::delete`], which renames the directory.
+    /// Takes the log out of use by durably renaming its directory with a `-delete` suffix. `id` makes the
+    /// name unique. The caller then steps through the [`Removal`], now or after a restart.
     pub async fn finish_deletion(&self, id: Uuid) -> Result<Removal, Error> {
         assert!(self.fenced().is_some(), "{} is deleted while in use", self.dir);
         let new_name = suffixed_dir_name(&self.dir.topic, self.dir.partition, PartitionDirState::Deleted, id);

@@ -1,7 +1,6 @@
 //! Detects segment files that were removed or shortened externally. A clean catalogue entry is trusted
 //! without disk access, and an open file survives being unlinked, so nothing else notices until a read fails.
 
-use std::io;
 use std::ops::Range;
 
 use super::activity::Activity;
@@ -56,17 +55,6 @@ impl Log {
             ));
         }
         Ok(lost)
-    }
-
-    /// Whether `error` means that the file of a current segment does not exist. A read that races with
-    /// retention or compaction also misses a file, but of a segment that has left the log.
-    pub fn has_lost_file(&self, error: &Error) -> bool {
-        let Error::Io { path, source } = error else { return false };
-        let state = self.state.borrow();
-        let is_named = |segment: &Segment| *path == self.path(segment.base_offset, SegmentFile::Log);
-        source.kind() == io::ErrorKind::NotFound
-            && !state.activities.has_any(&[Activity::Swap, Activity::Close])
-            && state.segments.iter().any(is_named)
     }
 
     /// Recovery starts a log at its first file. This takes back the earlier segments of `known` that nothing

@@ -49,21 +49,10 @@ impl Log {
         Self::open_as(false, (disk, None), dir, config.into(), known, cache, now_ms)
     }
 
-    /// As [`Self::open`], for a tiered topic: the log may start before its first segment. A log that has been
-    /// tiered stays so, however it is opened, until [`Self::disable_tiering`].
-    pub fn open_tiered(
-        disk: Rc<dyn Disk>,
-        dir: LogIdentity,
-        config: impl Into<Rc<LogConfig>>,
-        known: Option<Entry>,
-        cache: Rc<TailCache>,
-        now_ms: i64,
-    ) -> LocalFuture<'static, Result<Rc<Self>, Error>> {
-        Self::open_as(true, (disk, None), dir, config.into(), known, cache, now_ms)
-    }
-
-    /// As [`Self::open`] or [`Self::open_tiered`], for a log that is recovered, created and closed together
-    /// with the others of `queue`.
+    /// As [`Self::open`], for a log that is recovered, created and closed together with the others of `queue`.
+    ///
+    /// A log that `is_tiered` may start before its first segment. One that has been tiered stays so, however
+    /// it is opened, until [`Self::disable_tiering`].
     pub fn open_in_bulk(
         queue: Rc<BulkQueue>,
         is_tiered: bool,

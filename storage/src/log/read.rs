@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::demand::Demand;
 use super::readers::{Bookmark, Readers};
-use super::{Batches, Log, Pieces, Slices, State};
+use super::{Log, Pieces, Slices, State};
 use crate::Error;
 use crate::batch_info::BatchInfo;
 use crate::buffer::Piece;
@@ -33,7 +33,9 @@ pub struct ReadRequest {
     pub bytes_max: usize,
     /// Only batches entirely below this offset are returned.
     pub before: i64,
+    /// The first batch is returned however large it is.
     pub at_least_one: bool,
+    /// If set, little more than this is read from disk.
     pub demand: Option<Demand>,
     pub claim: Claim,
 }
@@ -62,68 +64,32 @@ impl ReadRequest {
         self.demand.map_or((self.bytes_max, self.before), |it| (it.bytes_max, it.end_offset.min(self.before)))
     }
 
-    fn no_batches(&self) -> Batches {
-        Batches { parts: Pieces::new(), bytes: 0, first_offset: self.from, next_offset: self.from }
+    fn no_batches(&self) -> Slices {
+        Slices { parts: Pieces::new(), bytes: 0, first_offset: self.from, next_offset: self.from }
     }
 }
 
 impl Log {
-    /// Reads acknowledged batches below `before`, starting with the one that holds `from`, up to `bytes_max`.
-    /// With `at_least_one`, the first batch is returned however large it is. May return less than the limit,
-    /// but returns something if anything qualifies.
-    pub fn read(
-        self: &Rc<Self>,
-        from: i64,
-        bytes_max: usize,
-        before: i64,
-        at_least_one: bool,
-    ) -> ReadOutcome {
-        self.read_range(ReadRequest::new(from, bytes_max, before, at_least_one))
-    }
-
-    /// As [`Self::read`], but reads little more from disk than the reader's `demand`.
-    pub fn read_on_demand(
-        self: &Rc<Self>,
-        from: i64,
-        bytes_max: usize,
-        before: i64,
-        at_least_one: bool,
-        demand: Demand,
-    ) -> ReadOutcome {
-        let request = ReadRequest::new(from, bytes_max, before, at_least_one);
-        self.read_range(ReadRequest { demand: Some(demand), ..request })
-    }
-
     /// As [`Self::read`], but up to the log end offset, so that a follower's fsync overlaps with the
     /// leader's. The caller must ensure that the leader epoch ends if this log loses the batches in a crash.
     /// Apart from a crash or truncation they are never rolled back; see [`Self::is_stalled`].
-    pub fn read_for_follower(
-        self: &Rc<Self>,
-        from: i64,
-        bytes_max: usize,
-        at_least_one: bool,
-    ) -> ReadOutcome {
-        self.read_appended(ReadRequest::new(from, bytes_max, i64::MAX, at_least_one))
-    }
-
-    /// As [`Self::read_for_follower`], with a claim.
-    pub fn read_appended(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
+    pub fn read_for_follower(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
         match self.read_recent_for_follower(request) {
-            Some(slices) => ReadOutcome::Now(Ok(slices.into())),
+            Some(slices) => ReadOutcome::Now(Ok(slices)),
             // A disk read may continue into the tail later, when pending batches may already have been rolled
             // back. So it gets only acknowledged ones.
-            None => self.read_range(request),
+            None => self.read(request),
         }
     }
 
-    /// As [`Self::read_range`], if the records are where their append left them in memory.
+    /// As [`Self::read`], if the records are where their append left them in memory.
     #[inline]
-    pub fn read_recent(&self, request: ReadRequest) -> Option<Batches> {
+    pub fn read_recent(&self, request: ReadRequest) -> Option<Slices> {
         self.read_tails(&self.acknowledged_part(request))
     }
 
-    /// As [`Self::read_appended`], if the records are where their append left them in memory.
-    pub fn read_recent_for_follower(&self, request: ReadRequest) -> Option<Batches> {
+    /// As [`Self::read_for_follower`], if the records are where their append left them in memory.
+    pub fn read_recent_for_follower(&self, request: ReadRequest) -> Option<Slices> {
         let mut request = self.acknowledged_part(request);
         if self.state.borrow().fence.is_none() {
             request.before = self.end_offset();
@@ -151,15 +117,16 @@ impl Log {
         ReadRequest { before: request.before.min(self.acknowledged_offset()), ..request }
     }
 
-    fn read_tails(&self, request: &ReadRequest) -> Option<Batches> {
+    fn read_tails(&self, request: &ReadRequest) -> Option<Slices> {
         let mut slices = request.no_batches();
         let is_in_range = (self.local_start_offset()..=self.end_offset()).contains(&request.from);
         (is_in_range && (request.from >= request.before || self.gather_recent(request, &mut slices)))
             .then_some(slices)
     }
 
-    /// As [`Self::read`], with a claim. See [`Error::is_refusal`].
-    pub fn read_range(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
+    /// Reads acknowledged batches, starting with the one that holds `request.from`. May return less than the
+    /// limit, but returns something if anything qualifies. The claim may be [refused](Error::is_refusal).
+    pub fn read(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
         let request = self.acknowledged_part(request);
         let ReadRequest { from, bytes_max, before, at_least_one, .. } = request;
         let (start, end) = (self.local_start_offset(), self.end_offset());
@@ -167,10 +134,10 @@ impl Log {
             return ReadOutcome::Now(Err(Error::OutOfRange { offset: from, start, end }));
         }
         if from >= before || (bytes_max == 0 && !at_least_one) {
-            return ReadOutcome::Now(Ok(request.no_batches().into()));
+            return ReadOutcome::Now(Ok(request.no_batches()));
         }
         if let Some(slices) = self.read_memory(&request) {
-            return ReadOutcome::Now(Ok(slices.into()));
+            return ReadOutcome::Now(Ok(slices));
         }
         let log = Rc::clone(self);
         ReadOutcome::Later(Box::pin(
@@ -179,7 +146,7 @@ impl Log {
     }
 
     /// `None` if the disk has to be read.
-    fn read_memory(&self, request: &ReadRequest) -> Option<Batches> {
+    fn read_memory(&self, request: &ReadRequest) -> Option<Slices> {
         let mut slices = request.no_batches();
         if self.gather_recent(request, &mut slices) {
             return Some(slices);
@@ -191,7 +158,7 @@ impl Log {
     }
 
     /// As [`Self::gather`], for a lagging reader. Also plans read-ahead from the end of the window.
-    fn gather_window(&self, window: Window, request: &ReadRequest, is_sequential: bool) -> Batches {
+    fn gather_window(&self, window: Window, request: &ReadRequest, is_sequential: bool) -> Slices {
         let mut slices = request.no_batches();
         self.gather(window.chunk.clone(), request, &mut slices);
         let Some(from_window) = slices.parts.first() else { return slices };
@@ -206,7 +173,7 @@ impl Log {
 
     /// Collects the requested batches from a chunk that holds `request.from`, and from the data that follows
     /// it in memory.
-    fn gather(&self, chunk: Chunk, request: &ReadRequest, slices: &mut Batches) {
+    fn gather(&self, chunk: Chunk, request: &ReadRequest, slices: &mut Slices) {
         let mut chunk = chunk;
         loop {
             let count = slices.parts.len();
@@ -230,7 +197,7 @@ impl Log {
 
     /// Reads from the tail or the tail cache. Returns false if neither holds `request.from`.
     #[inline]
-    fn gather_recent(&self, request: &ReadRequest, slices: &mut Batches) -> bool {
+    fn gather_recent(&self, request: &ReadRequest, slices: &mut Slices) -> bool {
         if !self.state.borrow().gather_unwritten(request.from, request, slices) {
             let Some(chunk) = self.cache.tail(request.from) else { return false };
             self.gather(chunk, request, slices);
@@ -250,7 +217,7 @@ impl Log {
     async fn read_disk(&self, request: ReadRequest) -> Result<Slices, Error> {
         let _loading = self.readers().start_loading(request.from, request.claim).await;
         if let Some(slices) = self.read_memory(&request) {
-            return Ok(slices.into());
+            return Ok(slices);
         }
         // Read-ahead would lose its reservation before a slower reader returns.
         let is_sequential =
@@ -263,7 +230,7 @@ impl Log {
             Loaded::GapUntil(from) => _ = self.gather_recent(&ReadRequest { from, ..request }, &mut slices),
             Loaded::Nothing => {}
         }
-        Ok(slices.into())
+        Ok(slices)
     }
 
     pub(super) fn readers(&self) -> &Readers {
@@ -324,7 +291,7 @@ impl State {
 
     /// Collects batches from the tails, unless the next batch from `from` on is in a file.
     /// Returns false if `from` is in a file.
-    fn gather_unwritten(&self, from: i64, request: &ReadRequest, slices: &mut Batches) -> bool {
+    fn gather_unwritten(&self, from: i64, request: &ReadRequest, slices: &mut Slices) -> bool {
         let Some(first) = self.unwritten_segment_of(from) else { return false };
         for open in self.segments[first..].iter().filter_map(|segment| segment.open.as_ref()) {
             for batch in open.tail.batches_from(from) {
@@ -419,7 +386,7 @@ impl<'a> BatchValidator<'a> {
 /// Appends the chunk's batches to `slices`, starting with the one that holds `slices.next_offset`. `hint`
 /// should be the position of a batch at or before that one. Returns true if the rest of the chunk was
 /// consumed.
-fn copy_batches(chunk: &Chunk, hint: u32, request: &ReadRequest, slices: &mut Batches) -> bool {
+fn copy_batches(chunk: &Chunk, hint: u32, request: &ReadRequest, slices: &mut Slices) -> bool {
     let from = slices.next_offset;
     // The hint comes from an index, which may be wrong.
     let is_good = |batch: Span| (chunk.first_offset..=from).contains(&batch.base_offset);

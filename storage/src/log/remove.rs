@@ -16,18 +16,9 @@ use crate::retention::{DeletableSegments, Limits, deletable_segments};
 
 impl Log {
     /// Applies retention: deletes the segments beyond `limits` or below the log start offset. They leave the
-    /// log immediately; maintenance and later [`Self::sweep`] remove their files.
+    /// log immediately; maintenance and later [`Self::sweep`] remove their files. A segment that extends beyond
+    /// the high watermark is kept. Nothing is deleted while the oldest records are in an object store.
     pub fn expire(
-        self: &Rc<Self>,
-        limits: Limits,
-        now_ms: i64,
-    ) -> LocalFuture<'static, Result<DeletableSegments, Error>> {
-        self.expire_below(i64::MAX, limits, now_ms)
-    }
-
-    /// As [`Self::expire`], for a replicated log. A segment that extends beyond the high watermark is kept.
-    /// Nothing is deleted while the oldest records are in an object store.
-    pub fn expire_below(
         self: &Rc<Self>,
         high_watermark: i64,
         limits: Limits,

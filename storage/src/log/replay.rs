@@ -9,7 +9,7 @@ use super::commit::LeaseState;
 use super::{AppendError, Log, Offsets, Stamp, State};
 use crate::Error;
 use crate::commit_log::{
-    DiscardReason, EarlierFile, Frame, FrameLoader, FrameReader, Leftover, Loss, LossCause, without_revoked,
+    DiscardReason, EarlierFile, FrameLoader, FrameReader, Leftover, Loss, LossCause, without_revoked,
 };
 use crate::disk::Disk;
 use crate::format::Corruption;
@@ -28,29 +28,11 @@ pub struct EarlierFiles<'a> {
     pub dir: usize,
 }
 
-/// A range of offsets in a commit log that could not be replayed. These records had been acknowledged.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DiscardedRange {
-    pub first_offset: i64,
-    pub last_offset: i64,
-    pub why: DiscardReason,
-}
-
 impl Log {
     /// Replays into a newly opened log the batches that commit logs hold beyond its end offset, and fsyncs
     /// them in its segments. Nothing may have been appended yet. Returns what the log still lacks; the caller
     /// makes that durably known, and then calls [`Self::release_earlier_lease`] before any append.
-    pub async fn replay_leftover(
-        self: &Rc<Self>,
-        leftover: &Leftover,
-        earlier: EarlierFiles<'_>,
-        now_ms: i64,
-    ) -> Result<Vec<Loss>, Error> {
-        self.replay_with(&FrameLoader::default(), leftover, earlier, now_ms).await
-    }
-
-    /// As [`Self::replay_leftover`], but shares its reads with the other logs of `loader`.
-    pub async fn replay_with(
+    pub async fn replay(
         self: &Rc<Self>,
         loader: &FrameLoader,
         leftover: &Leftover,
@@ -82,12 +64,8 @@ impl Log {
         if has_stranded_frames && loss.is_none() && discarded.is_empty() {
             self.revoke_stranded_frames().await?;
         }
-        let as_loss = |DiscardedRange { first_offset, last_offset, why }| Loss {
-            first_offset,
-            last_offset: Some(last_offset),
-            cause: LossCause::Discarded(why),
-        };
-        Ok(discarded.into_iter().map(as_loss).chain(loss).collect())
+        discarded.extend(loss);
+        Ok(discarded)
     }
 
     /// Durably records that the log needs none of the frames of versions 1 and 2 in `leftover`. Call it after
@@ -101,31 +79,6 @@ impl Log {
         let Some(salt) = leftover.legacy_frames(dir, &files).1 else { return Ok(()) };
         self.create_directory().await?;
         lease::mark_replayed(&*self.disk, &directory, salt).await
-    }
-
-    /// As [`Self::replay_leftover`], for the frames of a [`LeftoverCommitLog`], in write order. Batches that
-    /// would mix two diverging histories are discarded, and their ranges returned. The commit logs may be
-    /// removed afterwards.
-    ///
-    /// [`LeftoverCommitLog`]: crate::commit_log::LeftoverCommitLog
-    pub async fn replay(
-        self: &Rc<Self>,
-        frames: Vec<Frame>,
-        now_ms: i64,
-    ) -> Result<Vec<DiscardedRange>, Error> {
-        let mut discarded = Vec::new();
-        self.adopt_lease(LeaseFiles::read(&*self.disk, &self.dir.directory()).await?.lease());
-        for frame in without_revoked(frames) {
-            self.replay_batches(frame.follows, &frame.bytes, &mut discarded, now_ms).await?;
-        }
-        self.sync_replayed(now_ms).await?;
-        self.release_earlier_lease().await.map(|()| discarded)
-    }
-
-    /// Ensures that no frame that was written so far is ever replayed into this log.
-    pub async fn revoke_discarded(&self) -> Result<(), Error> {
-        self.create_directory().await?;
-        self.release_earlier_lease().await
     }
 
     /// Revokes frames that overtook a torn or failed write. Once appends have filled the gap before them,
@@ -155,7 +108,7 @@ impl Log {
         leftover: &Leftover,
         lease: Option<Lease>,
         mut reader: FrameReader<'_>,
-        discarded: &mut Vec<DiscardedRange>,
+        discarded: &mut Vec<Loss>,
         now_ms: i64,
     ) -> Result<(), Error> {
         let runs = leftover.live_runs(lease);
@@ -183,7 +136,7 @@ impl Log {
         &self,
         follows: i64,
         batches: &[u8],
-        discarded: &mut Vec<DiscardedRange>,
+        discarded: &mut Vec<Loss>,
         now_ms: i64,
     ) -> Result<(), Error> {
         for entry in entries(batches) {
@@ -220,17 +173,17 @@ impl Log {
         if awaits_replay { self.restore_start(now_ms).await } else { Ok(()) }
     }
 
-    fn discard(&self, batch: &BatchView<'_>, why: DiscardReason, discarded: &mut Vec<DiscardedRange>) {
-        let last_offset = batch.last_offset();
+    fn discard(&self, batch: &BatchView<'_>, why: DiscardReason, discarded: &mut Vec<Loss>) {
+        let (last_offset, cause) = (Some(batch.last_offset()), LossCause::Discarded(why));
         match discarded.last_mut() {
-            Some(last) if last.why == why => last.last_offset = last_offset,
+            Some(last) if last.cause == cause => last.last_offset = last_offset,
             _ => {
                 let first_offset = match why {
                     // The offsets in between are in neither the log nor the commit log.
                     DiscardReason::Missing => self.end_offset(),
                     DiscardReason::Superseded => batch.base_offset(),
                 };
-                discarded.push(DiscardedRange { first_offset, last_offset, why });
+                discarded.push(Loss { first_offset, last_offset, cause });
             }
         }
     }

@@ -93,7 +93,7 @@ impl WriteCache<'_> {
         self.update(|it| it.phase = Phase::Awake);
     }
 
-    /// Whether an earlier run may have lost cached batches. Known after [`Log::replay_leftover`] or
+    /// Whether an earlier run may have lost cached batches. Known after [`Log::replay`] or
     /// [`Log::check_files`]. It lasts, also across restarts, until [`Self::forget_loss`], or until a
     /// gap over the lost offsets is durable.
     pub fn may_have_lost(self) -> bool {

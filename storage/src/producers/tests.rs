@@ -162,9 +162,9 @@ fn idle_producer_expires_unless_its_transaction_is_open() {
     let mut producers = Producers::default();
     producers.apply(&batch(0, 0, 1), 0, 1000);
     producers.apply(&transactional(8, 0), 1, 1000);
-    producers.expire(999 + DAY_MS, DAY_MS);
+    producers.expire(i64::MIN, 999 + DAY_MS, DAY_MS);
     assert_eq!(producers.len(), 2);
-    producers.expire(1000 + DAY_MS, DAY_MS);
+    producers.expire(i64::MIN, 1000 + DAY_MS, DAY_MS);
     assert_eq!(producers.iter().map(|(id, _)| id).collect::<Vec<_>>(), [8]);
 }
 
@@ -174,9 +174,9 @@ fn expiry_uses_write_time_not_record_timestamps() {
     let mut producers = Producers::default();
     producers.apply(&batch(0, 0, 1), 0, 1000);
     producers.record_write(batch(0, 0, 1).producer_id, now_ms);
-    producers.expire(now_ms + DAY_MS - 1, DAY_MS);
+    producers.expire(i64::MIN, now_ms + DAY_MS - 1, DAY_MS);
     assert_eq!(producers.len(), 1);
-    producers.expire(now_ms + DAY_MS, DAY_MS);
+    producers.expire(i64::MIN, now_ms + DAY_MS, DAY_MS);
     assert!(producers.is_empty());
 }
 

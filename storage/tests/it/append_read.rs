@@ -1,10 +1,12 @@
 //! Appended batches are read back byte for byte, as soon as they are durable and not before.
 
+use std::cell::Cell;
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use storage::disk::memory::{MemoryDisk, Operation};
-use storage::log::{AppendError, Flushed, Log, LogConfig, Offsets, ReadOutcome, Stamp};
+use storage::group_commit::{FlushObserver, GroupCommit};
+use storage::log::{AppendError, Flushed, Log, LogConfig, Offsets, ReadOutcome, ReadRequest, Stamp};
 use storage::{Error, cache::TailCache};
 
 use crate::support::world::{self, NOW_MS, World, batch, stamp, stamped};
@@ -52,11 +54,30 @@ fn nothing_is_seen_before_it_is_durable() {
     assert_eq!(world.read(&log, 0, 1000).unwrap().next_offset, 2);
 }
 
+#[derive(Default)]
+struct LastFlush(Cell<Flushed>);
+
+impl FlushObserver for LastFlush {
+    fn flush_began(&self) {}
+
+    fn second_flush_began(&self) {}
+
+    fn flush_ended(self: Rc<Self>, _: &Rc<Log>, flushed: Flushed) {
+        self.0.set(flushed);
+    }
+}
+
 #[test]
 fn flush_reports_batches_and_bytes() {
     let world = World::new(1);
     let log = world.open(None);
-    let flush_once = |log: &Rc<Log>| world.executor.block_on(log.flush_once());
+    let (group_commit, observer) = (Rc::<GroupCommit>::default(), Rc::<LastFlush>::default());
+    world.executor.spawn(group_commit.run());
+    let flush_once = |log: &Rc<Log>| {
+        group_commit.schedule(log, observer.clone());
+        world.executor.run();
+        observer.0.take()
+    };
     assert_eq!(flush_once(&log), Flushed::default());
     // The second batch does not fit in the first one's block.
     for bytes in [10, 5000, 10] {
@@ -148,7 +169,7 @@ fn a_log_that_keeps_no_tail_is_read_from_disk_and_holds_no_memory() {
         expected.push(stamped(&batch, appended.base_offset));
     }
     assert_eq!(world.cache.held_bytes(), 0);
-    assert!(matches!(log.read(49, 1000, i64::MAX, true), ReadOutcome::Later(_)));
+    assert!(matches!(log.read(ReadRequest::new(49, 1000, i64::MAX, true)), ReadOutcome::Later(_)));
     assert_eq!(world.read_all(&log, 2000).unwrap(), expected);
 }
 
@@ -164,14 +185,14 @@ fn old_batches_come_from_disk_and_recent_ones_do_not() {
         expected.push(stamped(&batch, appended.base_offset));
     }
     assert!(log.segments().len() >= 4);
-    assert!(matches!(log.read(199, 1000, i64::MAX, true), ReadOutcome::Now(Ok(_))));
-    assert!(matches!(log.read(0, 1000, i64::MAX, true), ReadOutcome::Later(_)));
+    assert!(matches!(log.read(ReadRequest::new(199, 1000, i64::MAX, true)), ReadOutcome::Now(Ok(_))));
+    assert!(matches!(log.read(ReadRequest::new(0, 1000, i64::MAX, true)), ReadOutcome::Later(_)));
     for bytes_max in [1, 2000, 100_000] {
         assert_eq!(world.read_all(&log, bytes_max).unwrap(), expected);
     }
     assert!(world.cache.held_bytes() <= 40_000);
     assert!(
-        matches!(log.read(199, 1000, i64::MAX, true), ReadOutcome::Now(Ok(_))),
+        matches!(log.read(ReadRequest::new(199, 1000, i64::MAX, true)), ReadOutcome::Now(Ok(_))),
         "reads of old data must not evict the tail"
     );
 }
@@ -215,7 +236,7 @@ fn uncached_log_with(world: World, batches: usize, records: usize, bytes: usize)
 
 /// Reads from `from` and advances it. Returns whether the data was in memory.
 fn read_next(world: &World, log: &Rc<Log>, from: &mut i64) -> bool {
-    let (slices, in_memory) = match log.read(*from, 128 << 10, i64::MAX, true) {
+    let (slices, in_memory) = match log.read(ReadRequest::new(*from, 128 << 10, i64::MAX, true)) {
         ReadOutcome::Now(slices) => (slices.unwrap(), true),
         ReadOutcome::Later(read) => (world.executor.block_on(read).unwrap(), false),
     };
@@ -259,7 +280,7 @@ fn reader_waits_for_read_ahead_in_flight() {
     read_next(&world, &log, &mut from);
     let before = world.disk.counters().of(Operation::Read);
     let ahead = log.read_ahead().expect("two consecutive reads start read-ahead");
-    let ReadOutcome::Later(read) = log.read(from, 128 << 10, i64::MAX, true) else {
+    let ReadOutcome::Later(read) = log.read(ReadRequest::new(from, 128 << 10, i64::MAX, true)) else {
         panic!("the window must not be cached yet");
     };
     world.executor.spawn(ahead);
@@ -315,7 +336,7 @@ fn unused_read_ahead_is_evicted() {
 fn concurrent_readers_share_one_disk_read() {
     let (world, log) = uncached_log_with(World::new(1), 100, 10, 3000);
     let before = world.disk.counters().bytes_read;
-    let [first, second] = [(); 2].map(|()| match log.read(0, 128 << 10, i64::MAX, true) {
+    let [first, second] = [(); 2].map(|()| match log.read(ReadRequest::new(0, 128 << 10, i64::MAX, true)) {
         ReadOutcome::Later(read) => read,
         ReadOutcome::Now(_) => panic!("the data must not be cached"),
     });
@@ -537,7 +558,7 @@ fn deleted_log_is_gone_at_once_and_its_files_step_by_step() {
     let world = World::new(1);
     let log = world.open(None);
     world.append(&log, &batch(1, 900, 0));
-    let mut removal = world.executor.block_on(log.delete(protocol::ids::Uuid([0xab; 16]))).unwrap();
+    let mut removal = world.delete(&log, protocol::ids::Uuid([0xab; 16]));
     assert_eq!(removal.directory(), format!("topic-3.{}-delete", "ab".repeat(16)));
     assert!(world.disk.paths().iter().all(|path| path.starts_with(removal.directory())));
     assert!(world.disk.is_durable(removal.directory()));
@@ -584,5 +605,5 @@ fn reads_skip_empty_unsealed_segments() {
         world.disk.put(&format!("{}/{base_offset:020}.log", world::dir().directory()), content);
     }
     let log = world.open(None);
-    assert_eq!(world.read(&log, 0, 1000).unwrap().parts, [last]);
+    assert_eq!(world.read(&log, 0, 1000).unwrap().parts.concat(), last);
 }

@@ -113,7 +113,7 @@ fn corrupt_snapshot_does_not_panic() {
                 producers.check(&batch);
                 producers.apply(&batch, 7, -1);
             }
-            producers.expire(i64::MAX, 1);
+            producers.expire(i64::MIN, i64::MAX, 1);
             producers.to_snapshot();
         }
     });

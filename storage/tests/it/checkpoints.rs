@@ -12,7 +12,7 @@ use storage::log::{Log, LogConfig};
 use storage::producers::{Producer, decode_snapshot};
 use test_support::seeds::seeds;
 
-use crate::support::world::{NOW_MS, World, batch, of_producer, stamp};
+use crate::support::world::{NOW_MS, World, batch, expire_producers, of_producer, stamp};
 
 fn header(producer_id: i64, base_sequence: i32) -> BatchHeader {
     BatchHeader { producer_id, producer_epoch: 0, base_sequence, ..BatchHeader::default() }
@@ -101,7 +101,7 @@ fn a_restart_leaves_idle_producers_only_the_time_to_retry() {
     }
     let log = world.open(Some(world.executor.block_on(log.close()).unwrap()));
     for (after_ms, left) in [(599_999, 600), (600_000, 400), (800_000, 200)] {
-        log.expire_producers(NOW_MS + after_ms);
+        expire_producers(&log, NOW_MS + after_ms);
         assert_eq!(log.producers().len(), left);
     }
     assert_eq!(world.open(Some(world.executor.block_on(log.close()).unwrap())).producers().len(), 200);
@@ -245,11 +245,11 @@ fn listed_and_scanned_producers_keep_their_full_expiry() {
     let world = world.crashed(1);
     let mut log = world.open(Some(entry));
     for _ in 0..2 {
-        log.expire_producers(NOW_MS + 899_999);
+        expire_producers(&log, NOW_MS + 899_999);
         assert_eq!(Vec::from_iter(log.producers().iter().map(|(id, _)| id)), [7, 100]);
         log = world.open(Some(world.executor.block_on(log.close()).unwrap()));
     }
-    log.expire_producers(NOW_MS + 900_000);
+    expire_producers(&log, NOW_MS + 900_000);
     assert!(log.producers().is_empty());
 }
 

@@ -17,13 +17,13 @@ use storage::Error;
 use storage::bulk::BulkQueue;
 use storage::cache::TailCache;
 use storage::commit_log::{
-    CommitLog, DiscardReason, EarlierFile, FrameHeader, Limits, Loss, LossCause, MARKER, Scan, ScanOptions,
-    parse_file_name, remove_marker,
+    CommitLog, DiscardReason, EarlierFile, FrameHeader, Limits, Loss, LossCause, MARKER, Options, Scan,
+    ScanOptions, parse_file_name, remove_marker,
 };
 use storage::disk::Disk;
 use storage::disk::memory::{ENOSPC, Executor, Fault, MemoryDisk, Operation, Random};
 use storage::group_commit::GroupCommit;
-use storage::log::{Log, LogConfig, LogIdentity, ReadOutcome, Stamp};
+use storage::log::{Log, LogConfig, LogIdentity, ReadOutcome, ReadRequest, Stamp};
 use test_support::seeds::seeds;
 
 use crate::support::leftovers::Leftovers;
@@ -66,6 +66,7 @@ impl Core {
             file_bytes: pick(&[40 << 10, 80 << 10, 1 << 20]) as u64,
             unwritten_bytes: pick(&[4000, 30_000, 1 << 20]),
             segment_write_bytes: pick(&[0, 1000, 8000, 8000, 1 << 20, 1 << 20]),
+            ..Limits::default()
         };
         let (has_scheduler, disk) = (pick(&[0, 1, 1]) == 1, MemoryDisk::new(seed));
         if pick(&[0, 1]) == 1 {
@@ -85,7 +86,7 @@ impl Core {
 
     fn on(disk: MemoryDisk, seed: u64, limits: Limits, has_scheduler: bool) -> Self {
         let executor = Executor::new(seed);
-        let commit_log = CommitLog::new(Rc::new(disk.clone()), 0, 1, 99, limits.file_bytes);
+        let commit_log = new_commit_log(&disk, limits.file_bytes);
         let mut random = Random::new(seed);
         // Some runs roll often, so that unflushed data spans two segments.
         let segment_bytes = if random.one_in(2) { 6000 } else { 1 << 20 };
@@ -137,7 +138,7 @@ impl Core {
             Ok::<_, Error>((logs, losses))
         });
         (self.logs, self.losses) = logs?;
-        self.commit_log = CommitLog::with_limits(disk, 0, self.runs + 1, 99, self.limits);
+        self.commit_log = CommitLog::new(disk, (0, self.runs + 1), 99, self.limits, Options::default());
         if let Some(group_commit) = &mut self.group_commit {
             *group_commit = Rc::default();
             self.executor.spawn(group_commit.run());
@@ -279,7 +280,7 @@ impl Core {
         let log = &self.logs[at];
         let (mut from, mut all) = (log.start_offset(), Vec::new());
         while from < log.durable_offset() {
-            let slices = match log.read(from, 3000, i64::MAX, true) {
+            let slices = match log.read(ReadRequest::new(from, 3000, i64::MAX, true)) {
                 ReadOutcome::Now(read) => read.unwrap(),
                 ReadOutcome::Later(read) => match self.executor.block_on(read) {
                     Err(Error::Io { .. }) if self.has_fault => return all,
@@ -365,6 +366,11 @@ impl Core {
             .map(|it| it.to_vec())
             .collect()
     }
+}
+
+fn new_commit_log(disk: &MemoryDisk, file_bytes: u64) -> Rc<CommitLog> {
+    let limits = Limits { file_bytes, ..Limits::default() };
+    CommitLog::new(Rc::new(disk.clone()), (0, 1), 99, limits, Options::default())
 }
 
 fn dir(at: usize) -> LogIdentity {
@@ -490,7 +496,7 @@ fn log_older_than_its_commit_log_continues_from_its_own_end() {
 fn failed_file_creation_is_cleaned_up_and_retried() {
     let disk = MemoryDisk::new(1);
     let executor = Executor::new(1);
-    let commit_log = CommitLog::new(Rc::new(disk.clone()), 0, 1, 99, 1 << 20);
+    let commit_log = new_commit_log(&disk, 1 << 20);
     for operation in [Operation::Open, Operation::Allocate, Operation::Write, Operation::SyncDir] {
         disk.fail(Fault::on(operation).errno(ENOSPC));
         let error = executor.block_on(commit_log.prepare()).unwrap_err();
@@ -705,7 +711,8 @@ fn batches_fetched_by_a_follower_survive_a_full_disk() {
     let (log, end) = (Rc::clone(&core.logs[0]), core.logs[0].end_offset());
     core.disk.fail(Fault::on(Operation::Write).errno(ENOSPC).sticky());
     core.append(0, 100);
-    let ReadOutcome::Now(Ok(fetched)) = log.read_for_follower(end, 1 << 20, true) else {
+    let ReadOutcome::Now(Ok(fetched)) = log.read_for_follower(ReadRequest::new(end, 1 << 20, i64::MAX, true))
+    else {
         panic!("the batch must be in memory")
     };
     assert_eq!(fetched.parts.concat(), core.appended[0][end as usize]);

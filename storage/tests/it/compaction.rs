@@ -12,7 +12,7 @@ use storage::catalogue::Entry;
 use storage::compaction::{Cleanable, CompactionHooks, Task};
 use storage::disk::LocalFuture;
 use storage::disk::memory::{ENOSPC, Fault, Operation, pause};
-use storage::log::{Log, LogConfig, ReadOutcome};
+use storage::log::{Log, LogConfig, ReadOutcome, ReadRequest};
 use test_support::seeds::seeds;
 
 use crate::support::cleaning::{CODECS, KeyValue, hooks, keyed, records_of, single_record, task, tombstone};
@@ -342,7 +342,7 @@ fn concurrent_readers_are_unaffected() {
         let mut from = 0;
         while from < log.durable_offset() {
             world.executor.run_for(seed % 13);
-            let slices = match log.read(from, 300, i64::MAX, true) {
+            let slices = match log.read(ReadRequest::new(from, 300, i64::MAX, true)) {
                 ReadOutcome::Now(read) => read,
                 ReadOutcome::Later(read) => world.executor.block_on(read),
             };
@@ -469,7 +469,7 @@ fn log_can_be_closed_or_deleted_during_compaction() {
         });
         world.executor.run_for(seed * 3);
         if seed % 4 == 0 {
-            world.executor.block_on(log.delete(protocol::ids::Uuid([1; 16]))).map(drop).unwrap();
+            world.delete(&log, protocol::ids::Uuid([1; 16]));
             continue;
         }
         let entry = world.executor.block_on(log.close()).unwrap();
@@ -561,7 +561,7 @@ fn endless_pause_does_not_block_close_or_delete() {
             world.executor.run();
             assert!(!has_ended.get(), "{pauses}");
             if is_deleted {
-                world.executor.block_on(log.delete(protocol::ids::Uuid([1; 16]))).map(drop).unwrap();
+                world.delete(&log, protocol::ids::Uuid([1; 16]));
             } else {
                 let entry = world.executor.block_on(log.close()).unwrap();
                 check_all_keys(&world, Some(entry), pauses);

@@ -8,7 +8,7 @@ use storage::catalogue::Entry;
 use storage::log::{Log, LogConfig, LogIdentity};
 use test_support::seeds::seeds;
 
-use crate::support::world::{NOW_MS, World, batch, dir, of_producer, stamp, stamped};
+use crate::support::world::{NOW_MS, World, batch, dir, expire_producers, of_producer, stamp, stamped};
 
 fn filled(world: &World, count: i64) -> (Rc<Log>, Vec<Vec<u8>>) {
     let log = world.open(None);
@@ -138,14 +138,14 @@ fn active_producers_do_not_expire_by_record_timestamp() {
         for sequence in 0..7 {
             world.append(&log, &sent(sequence));
         }
-        log.expire_producers(NOW_MS + 999);
+        expire_producers(&log, NOW_MS + 999);
         assert!(log.append(&sent(6), stamp(), NOW_MS).unwrap().duplicate);
         let known = knows_catalogue.then(|| log.checkpoint());
         let world = world.crashed(1);
         let log = world.open(known);
-        log.expire_producers(NOW_MS + 999);
+        expire_producers(&log, NOW_MS + 999);
         assert!(log.append(&sent(6), stamp(), NOW_MS).unwrap().duplicate);
-        log.expire_producers(NOW_MS + 1000);
+        expire_producers(&log, NOW_MS + 1000);
         assert!(log.producers().is_empty(), "the producer has been idle long enough to expire");
     }
 }

@@ -87,9 +87,8 @@ fn full_disk_rolls_back_appends_and_recovers() {
     assert!(log.append(&idempotent(2, 10), stamp(), NOW_MS).unwrap().duplicate);
 }
 
-/// An unknown producer may start at any sequence number, but not with a batch sent after a rejected one.
 #[test]
-fn later_batches_cannot_overtake_a_rejected_first_batch() {
+fn a_producer_starts_again_after_its_first_batches_found_no_space() {
     let world = World::new(1);
     let log = world.open(None);
     world.append(&log, &batch(1, 100, 0));
@@ -106,10 +105,7 @@ fn later_batches_cannot_overtake_a_rejected_first_batch() {
     world.settle(&log);
     assert_eq!(log.end_offset(), 1, "both appends were rolled back");
     world.disk.set_capacity(1 << 30);
-    for ahead in [1, 2] {
-        let rejected = log.append(&idempotent(ahead, 10), stamp(), NOW_MS);
-        assert!(matches!(rejected, Err(AppendError::OutOfOrderSequence)), "{ahead}");
-    }
+    assert!(log.take_rollback(), "the broker must hold back the producer's later batches");
     for sequence in [0, 1, 2] {
         world.append(&log, &idempotent(sequence, 10));
     }

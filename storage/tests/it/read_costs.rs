@@ -66,9 +66,12 @@ fn a_byte_is_read_about_once_at_any_batch_fetch_and_cache_size() {
             let bytes_max = fetch_kib << 10;
             let demand = |from| Demand { end_offset: from + 500, bytes_max, readers: 4 };
             let found = [
-                amplification(&world, &entry, |log, from, first| log.read(from, bytes_max, i64::MAX, first)),
                 amplification(&world, &entry, |log, from, first| {
-                    log.read_on_demand(from, bytes_max, from + 500, first, demand(from))
+                    log.read(ReadRequest::new(from, bytes_max, i64::MAX, first))
+                }),
+                amplification(&world, &entry, |log, from, first| {
+                    let request = ReadRequest::new(from, bytes_max, from + 500, first);
+                    log.read(ReadRequest { demand: Some(demand(from)), ..request })
                 }),
             ];
             if found.iter().any(|it| *it > 1.25) {
@@ -90,7 +93,10 @@ fn batches_that_are_not_returned_are_not_loaded() {
         assert_eq!(slices.next_offset, from + 2 * batches);
         assert!(world.disk.counters().bytes_read <= slices.bytes as u64 + 4 * 4096);
     }
-    assert!(matches!(log.read(4, 199_000, 10, false), ReadOutcome::Now(_)), "the size is remembered");
+    assert!(
+        matches!(log.read(ReadRequest::new(4, 199_000, 10, false)), ReadOutcome::Now(_)),
+        "the size is remembered"
+    );
 }
 
 #[test]

@@ -31,7 +31,7 @@ fn filled(world: &World, count: i64) -> Rc<Log> {
 }
 
 fn expire(world: &World, log: &Rc<Log>, limits: Limits, now_ms: i64) -> i64 {
-    let due = world.executor.block_on(log.expire(limits, now_ms)).unwrap();
+    let due = world.executor.block_on(log.expire(i64::MAX, limits, now_ms)).unwrap();
     assert_eq!(due.start_offset, log.start_offset());
     world.settle(log);
     due.start_offset
@@ -134,7 +134,10 @@ fn crash_at_any_step_leaves_no_hole() {
         let world = World::with(seed, config());
         let log = filled(&world, 30);
         let stale = log.checkpoint();
-        let due = world.executor.block_on(log.expire(Limits { ms: Some(100), bytes: None }, 250)).unwrap();
+        let due = world
+            .executor
+            .block_on(log.expire(i64::MAX, Limits { ms: Some(100), bytes: None }, 250))
+            .unwrap();
         let fresh = log.checkpoint();
         world.executor.spawn(log.maintain());
         world.executor.run_for(seed * 2);
@@ -351,7 +354,12 @@ fn a_missing_segment_stays_in_the_log_until_it_is_deleted() {
 
     let (log, missing) = open_and_find_missing(&world, known);
     assert_eq!((missing, log.start_offset()), (Some(4..6), 4));
-    assert!(world.read(&log, 4, 1000).is_err_and(|error| log.has_lost_file(&error)));
+    let error = world.read(&log, 4, 1000).unwrap_err();
+    assert!(
+        matches!(&error, storage::Error::Io { path, source }
+        if path.ends_with("03.log") && source.kind() == std::io::ErrorKind::NotFound),
+        "{error}"
+    );
     log.delete_before(6, 0).unwrap();
     world.settle(&log);
     assert_eq!(world.read_all(&log, 1000).unwrap().len(), 4);

@@ -6,6 +6,7 @@ use std::task::{Context, Waker};
 
 use protocol::records::batch::BatchHeader;
 use storage::Error;
+use storage::bulk::BulkQueue;
 use storage::catalogue::Entry;
 use storage::disk::Disk;
 use storage::format::{LEADER_EPOCHS, LOG_START, TIERED};
@@ -26,7 +27,9 @@ fn world(seed: u64) -> World {
 
 pub(crate) fn open_tiered(world: &World, known: Option<Entry>) -> Rc<Log> {
     let (disk, config, cache) = (Rc::new(world.disk.clone()), world.config.clone(), world.cache.clone());
-    world.executor.block_on(Log::open_tiered(disk, dir(), config, known, cache, NOW_MS)).unwrap()
+    let queue = BulkQueue::new(disk, 1);
+    world.executor.spawn(queue.run());
+    world.executor.block_on(Log::open_in_bulk(queue, true, dir(), config, known, cache, NOW_MS)).unwrap()
 }
 
 /// Each record has a producer of its own, and each leader epoch three records.
@@ -86,7 +89,7 @@ fn local_retention_deletes_only_copied_segments_and_keeps_the_start() {
     assert!(matches!(world.read(&log, 5, 1000), Err(Error::OutOfRange { .. })));
     assert_eq!(world.read(&log, 6, 1000).unwrap().first_offset, 6);
     assert_eq!(world.executor.block_on(log.offset_for_timestamp(0)).unwrap().unwrap().offset, 6);
-    assert_eq!(world.executor.block_on(log.expire(KEEP_NOTHING, NOW_MS)).unwrap().segments, 0);
+    assert_eq!(world.executor.block_on(log.expire(i64::MAX, KEEP_NOTHING, NOW_MS)).unwrap().segments, 0);
     // The topic's config is not needed to open it.
     let log = world.open(Some(world.executor.block_on(log.close()).unwrap()));
     assert_eq!(offsets(&log), [1, 6, 11]);

@@ -91,10 +91,6 @@ impl Disk for RingDisk {
         self.blocking.sync_dir(path)
     }
 
-    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
-        self.blocking.sync_file_system()
-    }
-
     fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {
         self.blocking.sync_together(paths)
     }

@@ -18,7 +18,7 @@ use protocol::records::legacy::entries;
 use reactor::host;
 use reactor::timeout::with_deadline;
 use storage::disk::Class;
-use storage::log::ReadOutcome;
+use storage::log::{ReadOutcome, ReadRequest};
 
 use super::Coordinators;
 use crate::broker_connections::BrokerConnections;
@@ -234,7 +234,7 @@ impl LagTracker {
         let (from, batch) = if let Some(partition) = self.current_replica(id) {
             let log = partition.opened().await.ok()?;
             let from = offset.max(log.start_offset());
-            let slices = match log.read(from, 1, i64::MAX, true) {
+            let slices = match log.read(ReadRequest::new(from, 1, i64::MAX, true)) {
                 _ if log.is_remote(from) => {
                     charge(DOWNLOAD_BYTES);
                     spawn_task(async move { partition.read_batches(&log, from, 1).await }).await.ok()

@@ -98,9 +98,9 @@ impl Maintenance {
         let mut scans = Vec::new();
         for (dir, name) in own {
             let (cache_bytes, cache_bytes_max) = budget.cache_of(listed, (dir, name));
-            let options = ScanOptions { cache_bytes, is_salvaging: false };
+            let options = ScanOptions { cache_bytes, cache_bytes_max, is_salvaging: false };
             let disk = &*self.partitions.log_dirs[dir].disk;
-            let scan = Scan::read_elastic(disk, (dir, name), options, cache_bytes_max).await;
+            let scan = Scan::read(disk, (dir, name), options, &mut |_| {}).await;
             scans.push(scan.map_err(|error| (dir, error))?);
         }
         Ok(scans)
@@ -118,33 +118,25 @@ impl Maintenance {
         let Some(mut limits) = config.commit_log_limits(core) else { return };
         let dirs = self.partitions.log_dirs.iter().filter(|it| it.location.is_log_dir).count().max(1);
         limits.unwritten_bytes /= dirs;
-        let mut options = Options { cores, ..Options::default() };
         if config.cores[core].is_commit_log_elastic {
-            options.file_bytes_max = ELASTIC_FILE_BYTES_MAX;
-            options.unwritten_bytes_max = config.memory.unwritten_bytes / cores / dirs;
+            limits.file_bytes_max = ELASTIC_FILE_BYTES_MAX;
+            limits.unwritten_bytes_max = config.memory.unwritten_bytes / cores / dirs;
         }
         let node =
             |core| config.commit_log_limits(core).map(|_| *hardware.numa_nodes.get(core).unwrap_or(&0));
         let nodes: Vec<_> = (0..cores).map(node).collect();
         let pinned = config.pins.cores();
+        let clock = Some(Clock { now_ns: || host().now_ns(), recent_ns, sleep: |time| host().sleep(time) });
+        let fixed_mode = config.cores[core].commit_mode;
         for (dir, (log_dir, files)) in self.partitions.log_dirs.iter().zip(listed).enumerate() {
             let sharing = sharing::host_of(core, dir, &nodes, &pinned).map(|host| {
                 let (host, mailbox) = (host as u32, mailbox.clone());
                 let file = file_name(host, files.next_number()).into();
                 Sharing { host, peers: Rc::new(DirPeers { mailbox, dir, file }) }
             });
-            let options = Options { sharing, durability: log_dir.durability, ..options };
+            let options = Options { durability: log_dir.durability, cores, sharing, clock, fixed_mode };
             let (disk, name) = (log_dir.disk.clone(), (core as u32, files.next_number()));
-            let commit_log = CommitLog::with_options(disk, name, host().random(), limits, options);
-            commit_log.set_clock(Clock {
-                now_ns: || host().now_ns(),
-                recent_ns,
-                sleep: |time| host().sleep(time),
-            });
-            if let Some(mode) = config.cores[core].commit_mode {
-                commit_log.fix_mode(mode);
-            }
-            log_dir.commit_logs.start(commit_log);
+            log_dir.commit_logs.start(CommitLog::new(disk, name, host().random(), limits, options));
         }
     }
 

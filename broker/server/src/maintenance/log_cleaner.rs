@@ -324,16 +324,17 @@ async fn clean_log(
     expired_ms: i64,
     share: Share,
 ) -> Result<CompactionStats, Error> {
-    let cleaner = maintenance.log_cleaner.settings.get();
+    let (cleaner, now_ms) = (maintenance.log_cleaner.settings.get(), host().wall_ms());
     let task = Task {
         cleanable,
         delete_retention_ms: settings.config.delete_retention_ms,
-        now_ms: host().wall_ms(),
+        now_ms,
+        expired_ms: expired_ms.min(now_ms),
         key_bytes_max: share.key_bytes,
         key_load: cleaner.io_buffer_load_factor,
         secret: [host().random(), host().random()],
     };
-    log.compact_expiring(expired_ms.min(task.now_ms), task, compaction_hooks(maintenance, share)).await
+    log.compact(task, compaction_hooks(maintenance, share)).await
 }
 
 /// Returns the compaction's hooks: it computes on a helper thread and its I/O is throttled.

@@ -13,7 +13,7 @@ use cluster::write_caching::RECORDS_MAX;
 use protocol::records::batch::{BatchView, HEADER_BYTES, batches};
 use reactor::host;
 use storage::Error;
-use storage::log::{Batches, Log, ReadOutcome};
+use storage::log::{Log, ReadOutcome, ReadRequest, Slices};
 
 use super::append::{ProduceOutcome, ProducedRecords};
 use super::{Partition, recovery_report};
@@ -112,18 +112,18 @@ async fn has_gap_after(log: &Rc<Log>, offset: i64) -> Result<bool, Error> {
             continue;
         }
         log.acknowledged(end).await?;
-        let first = match log.read(start, HEADER_BYTES, end, true) {
+        let first = match log.read(ReadRequest::new(start, HEADER_BYTES, end, true)) {
             ReadOutcome::Now(read) => read?,
             ReadOutcome::Later(read) => read.await?,
         };
-        if has_only_gaps(&first.into()) {
+        if has_only_gaps(&first) {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-pub(super) fn has_only_gaps(slices: &Batches) -> bool {
+pub(super) fn has_only_gaps(slices: &Slices) -> bool {
     let count = (slices.bytes / HEADER_BYTES) as i64;
     let is_gap = |batch: BatchView<'_>| batch.count() == 0 && !batch.has_producer_id();
     count > 0

@@ -261,13 +261,12 @@ impl Partitions {
         let now_ms = host().wall_ms();
         let mut unfinished = Vec::new();
         let mut start = |it: &Rc<Partition>| {
-            unfinished
-                .extend(it.log().and_then(|log| Some((log.expire_producers_from(i64::MIN, now_ms)?, log))));
+            unfinished.extend(it.log().and_then(|log| Some((log.expire_producers(i64::MIN, now_ms)?, log))));
         };
         self.scan(&mut start).await;
         while let Some((from_id, log)) = unfinished.pop() {
             budget::yield_if_spent().await;
-            unfinished.extend(log.expire_producers_from(from_id, now_ms).map(|next_id| (next_id, log)));
+            unfinished.extend(log.expire_producers(from_id, now_ms).map(|next_id| (next_id, log)));
         }
     }
 }

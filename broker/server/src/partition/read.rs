@@ -8,8 +8,9 @@ use protocol::error_code::ErrorCode;
 use protocol::fetch::AbortedTransaction;
 use reactor::host;
 use storage::Error;
+use storage::buffer::Piece;
 use storage::disk::{Class, LocalFuture};
-use storage::log::{Batches, Log, Pieces, ReadEstimate, ReadOutcome, ReadRequest, Slices};
+use storage::log::{Log, Pieces, ReadEstimate, ReadOutcome, ReadRequest, Slices};
 use storage::read_gate::Claim;
 use storage::segment::aborted_index;
 
@@ -158,7 +159,7 @@ impl FetchedData {
     }
 
     #[inline]
-    fn set_records(&mut self, batches: Batches, range: Range) {
+    fn set_records(&mut self, batches: Slices, range: Range) {
         // An empty result counts as limited only if other partitions left too small a share for one batch.
         let had_share = batches.bytes > 0 || (!range.first && range.bytes_max > Some(0));
         self.is_limited = batches.next_offset < range.end && range.offset < range.end && had_share;
@@ -278,7 +279,7 @@ impl Partition {
         let may_defer = fetch.may_defer && (log.start_offset()..range.end).contains(&range.offset);
         let mut batches = if !may_defer || range.bytes_max.is_none() {
             match read_log(log, range, fetch)? {
-                ReadOutcome::Now(Ok(slices)) => slices.into(),
+                ReadOutcome::Now(Ok(slices)) => slices,
                 reading => return Ok(Some(finish(reading, fetched))),
             }
         } else if let Some(batches) = read_recent(log, range, fetch) {
@@ -295,11 +296,11 @@ impl Partition {
             && fetch.follower.is_none()
             && batches.first_offset >= log.durable_offset()
         {
-            batches = self.charged(batches.into(), fetch.claim);
+            batches = self.charged(batches, fetch.claim);
         }
         if fetch.committed {
             if batches.bytes > 0 {
-                return Ok(Some(finish(ReadOutcome::Now(Ok(batches.into())), fetched)));
+                return Ok(Some(finish(ReadOutcome::Now(Ok(batches)), fetched)));
             }
             fetched.aborted = Some(Vec::new());
         }
@@ -307,9 +308,10 @@ impl Partition {
         Ok(None)
     }
 
-    fn charged(&self, mut slices: Slices, claim: Claim) -> Batches {
-        self.charge_records(&mut slices.parts, claim);
-        slices.into()
+    fn charged(&self, slices: Slices, claim: Claim) -> Slices {
+        let mut parts: Vec<_> = slices.parts.into_iter().map(Piece::into_bytes).collect();
+        self.charge_records(&mut parts, claim);
+        Slices { parts: parts.into_iter().map(Piece::Whole).collect(), ..slices }
     }
 
     pub(crate) fn open_and_read(
@@ -387,7 +389,7 @@ impl Partition {
             };
             let aborted =
                 if fetch.committed { Some(aborted_in(&log, range.offset, &slices).await?) } else { None };
-            Ok::<_, Error>((Batches::from(slices), aborted))
+            Ok::<_, Error>((slices, aborted))
         };
         let fetched = match read.await {
             // Local retention has deleted the segment meanwhile, and with it the aborted transaction index.
@@ -455,13 +457,13 @@ impl Partition {
 
 /// The fetch to serve instead, if a consumer would get only gaps although records follow. KafkaJS does not
 /// advance past an empty batch.
-fn behind_gaps(fetch: &PartitionFetch, batches: &Batches, range: Range) -> Option<PartitionFetch> {
+fn behind_gaps(fetch: &PartitionFetch, batches: &Slices, range: Range) -> Option<PartitionFetch> {
     let later = PartitionFetch { offset: batches.next_offset, last_fetched_epoch: -1, ..*fetch };
     (fetch.follower.is_none() && later.offset < range.end && has_only_gaps(batches)).then_some(later)
 }
 
 /// `None` if the records are not recent, or no bytes are left for them.
-fn read_recent(log: &Log, range: Range, fetch: &PartitionFetch) -> Option<Batches> {
+fn read_recent(log: &Log, range: Range, fetch: &PartitionFetch) -> Option<Slices> {
     let bytes_max = range.bytes_max.filter(|it| *it > 0 || range.first)?;
     match fetch.follower {
         Some(_) => log.read_recent_for_follower(range.request(bytes_max, fetch.claim)),
@@ -479,8 +481,8 @@ fn read_log(log: &Rc<Log>, range: Range, fetch: &PartitionFetch) -> Result<ReadO
     }
     let bytes_max = bytes_max.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
     let reading = match fetch.follower {
-        Some(_) => log.read_appended(range.request(bytes_max, fetch.claim)),
-        None => log.read_range(range.request(bytes_max, fetch.claim)),
+        Some(_) => log.read_for_follower(range.request(bytes_max, fetch.claim)),
+        None => log.read(range.request(bytes_max, fetch.claim)),
     };
     if matches!(reading, ReadOutcome::Now(_)) {
         read_ahead(log);

@@ -9,7 +9,7 @@ use protocol::records::legacy::entries;
 use protocol::records::record::Record;
 use reactor::budget;
 use storage::Error;
-use storage::log::{Log, ReadOutcome};
+use storage::log::{Log, ReadOutcome, ReadRequest};
 
 use crate::client_queue::ClientQueue;
 
@@ -77,7 +77,7 @@ async fn scan<E: From<ReadError>>(
 ) -> Result<(), E> {
     let mut offset = from;
     while offset < log.durable_offset().min(to) {
-        let read = match log.read(offset, READ_BYTES, log.durable_offset(), true) {
+        let read = match log.read(ReadRequest::new(offset, READ_BYTES, log.durable_offset(), true)) {
             ReadOutcome::Now(slices) => slices,
             ReadOutcome::Later(slices) => slices.await,
         };

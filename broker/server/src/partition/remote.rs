@@ -13,7 +13,7 @@ use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use storage::Error;
 use storage::disk::LocalFuture;
-use storage::log::{Log, ReadOutcome, RemotePrefix, Slices, TimestampAndOffset};
+use storage::log::{Log, ReadOutcome, ReadRequest, RemotePrefix, Slices, TimestampAndOffset};
 use storage::segment::aborted_index::AbortedTransaction;
 use tiering::read::Chunk;
 use tiering::store::StoreError;
@@ -131,7 +131,7 @@ impl Partition {
                     Source::Local(next) => offset = next,
                 }
             }
-            let read = match log.read(offset, bytes_max, i64::MAX, true) {
+            let read = match log.read(ReadRequest::new(offset, bytes_max, i64::MAX, true)) {
                 ReadOutcome::Now(read) => read,
                 ReadOutcome::Later(reading) => reading.await,
             };

@@ -32,7 +32,7 @@ pub(crate) fn damaged_segment(error: &Error) -> Option<i64> {
 }
 
 async fn read_supply(log: &Rc<Log>, offset: i64) -> Result<Bytes, Error> {
-    let slices = match log.read(offset, SUPPLY_BYTES, i64::MAX, true) {
+    let slices = match log.read(ReadRequest::new(offset, SUPPLY_BYTES, i64::MAX, true)) {
         ReadOutcome::Now(read) => read?,
         ReadOutcome::Later(reading) => reading.await?,
     };

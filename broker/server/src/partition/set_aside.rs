@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use reactor::host;
 use storage::disk::{Class, Disk, Mode, Sync, SyncTarget};
-use storage::log::{Log, LogIdentity, ReadOutcome};
+use storage::log::{Log, LogIdentity, ReadOutcome, ReadRequest};
 
 use super::log_dir::LogDir;
 
@@ -37,7 +37,7 @@ async fn write(log_dir: &LogDir, name: &str, log: &Rc<Log>, mut offset: i64) -> 
     // Half, so that the replica can still fetch what replaces these records.
     let bytes_max = disk.spare_bytes() / 2;
     while offset < log.acknowledged_offset() {
-        let slices = match log.read(offset, READ_BYTES, log.acknowledged_offset(), true) {
+        let slices = match log.read(ReadRequest::new(offset, READ_BYTES, log.acknowledged_offset(), true)) {
             ReadOutcome::Now(slices) => slices,
             ReadOutcome::Later(slices) => slices.await,
         };

@@ -271,7 +271,10 @@ impl DeadLetterWriter {
         }
         let slices =
             partition.read_batches(&log, from, READ_BYTES).await.map_err(|error| unreadable(&error))?;
-        Ok((if slices.bytes == 0 { i64::MAX } else { from }, slices.parts))
+        Ok((
+            if slices.bytes == 0 { i64::MAX } else { from },
+            slices.parts.into_iter().map(|it| it.into_bytes()).collect(),
+        ))
     }
 
     /// Returns false if the topic refuses a record of the batch.

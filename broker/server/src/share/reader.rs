@@ -10,7 +10,8 @@ use bytes::{Buf, Bytes};
 use cluster::share_partition::LogBatch;
 use protocol::records::legacy::entries;
 use storage::Error;
-use storage::log::{Demand, Log, ReadOutcome, ReadRequest, Slices};
+use storage::buffer::Piece;
+use storage::log::{Demand, Log, Pieces, ReadOutcome, ReadRequest, Slices};
 use storage::read_gate::{Claim, Wait};
 use storage::segment::aborted_index::AbortedTransaction;
 
@@ -74,7 +75,7 @@ impl Excerpt {
                 ReadRequest { demand: Some(demand), claim, ..ReadRequest::new(next, bytes_left, end, false) };
             let one_batch =
                 ReadRequest { bytes_max: 0, before: limits.end_offset, at_least_one: true, ..request };
-            let mut slices = complete(log.read_range(request)).await?;
+            let mut slices = complete(log.read(request)).await?;
             if slices.bytes == 0 {
                 // The next batch reaches beyond the wanted offsets or the byte limit.
                 if log.estimate_read(next).bytes_min as usize > bytes_left
@@ -83,7 +84,7 @@ impl Excerpt {
                     self.is_limited = true;
                     break;
                 }
-                slices = complete(log.read_range(one_batch)).await?;
+                slices = complete(log.read(one_batch)).await?;
             }
             if slices.bytes == 0 && is_first {
                 *self = Self::gap(log, one_batch).await?;
@@ -115,7 +116,7 @@ impl Excerpt {
     /// For offsets in which no batch ends: a placeholder for them, unless a batch begins there.
     async fn gap(log: &Rc<Log>, request: ReadRequest) -> Result<Self, Error> {
         let offsets = request.from..request.before;
-        let next = complete(log.read_range(ReadRequest { before: i64::MAX, ..request })).await?;
+        let next = complete(log.read(ReadRequest { before: i64::MAX, ..request })).await?;
         let gap_end = if next.bytes > 0 { next.first_offset } else { log.durable_offset() };
         if gap_end < offsets.end {
             return Ok(Self::default());
@@ -175,7 +176,7 @@ impl Excerpt {
         self.ends[..batch].last().copied().unwrap_or(0)
     }
 
-    fn extend(&mut self, parts: Vec<Bytes>, aborted: &AbortedTransactions) {
+    fn extend(&mut self, parts: Pieces, aborted: &AbortedTransactions) {
         for entry in parts.iter().flat_map(|part| entries(part)) {
             let entry = entry.expect("the log returns slices of complete batches that it has validated");
             let batch = entry.batch();
@@ -185,7 +186,7 @@ impl Excerpt {
             self.batches.push(LogBatch { offsets: batch.base_offset()..batch.next_offset(), is_skipped });
             self.ends.push(self.bytes() + entry.stored().len());
         }
-        self.parts.extend(parts);
+        self.parts.extend(parts.into_iter().map(Piece::into_bytes));
     }
 }
 
@@ -218,9 +219,10 @@ mod tests {
     use protocol::ids::Uuid;
     use protocol::records::batch::BatchHeader;
     use protocol::records::builder::BatchBuilder;
+    use storage::buffer::Piece;
     use storage::cache::TailCache;
     use storage::disk::memory::{Executor, MemoryDisk};
-    use storage::log::{LogConfig, LogIdentity, Offsets, Stamp};
+    use storage::log::{LogConfig, LogIdentity, Offsets, Pieces, Stamp};
 
     use super::*;
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use protocol::records::batch::declared_len;
 use protocol::records::compression::Decompressor;
 use protocol::records::legacy::entries;
+use storage::buffer::Piece;
 use storage::log::{Slices, TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
 
 use crate::layout::{CHECKSUM_CHUNK_BYTES, LogChecksums};
@@ -158,7 +159,7 @@ impl Chunk {
         let is_shared = self.memory_bytes - part.len() <= part.len() / SHARED_EXCESS_DIVISOR;
         Slices {
             bytes: part.len(),
-            parts: vec![if is_shared { part } else { Bytes::copy_from_slice(&part) }],
+            parts: [Piece::Whole(if is_shared { part } else { Bytes::copy_from_slice(&part) })].into(),
             first_offset: batches[0].base_offset,
             next_offset: last.next_offset,
         }

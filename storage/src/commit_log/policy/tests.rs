@@ -53,7 +53,7 @@ fn the_cores_together_leave_a_third_of_a_quota() {
 fn a_fixed_mode_holds_on_any_device() {
     let rate = |mode, device: &mut dyn FnMut(u64) -> u64| {
         let mut cores = [Core::default()];
-        cores[0].policy.fix(mode);
+        cores[0].policy = Policy::new(Some(mode));
         let writes = run(&mut cores, 10 * SECOND, 3, device);
         assert_eq!(cores[0].policy.mode(), mode);
         assert_eq!(cores[0].policy.overlaps(), mode == CommitMode::Overlapped);

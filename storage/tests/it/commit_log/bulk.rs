@@ -93,7 +93,7 @@ impl Core {
         let counting =
             Rc::new(CountingDisk { disk: disk.clone(), rounds: Cell::new(0), targets: Cell::new(0) });
         let (executor, queue) = (Executor::new(seed), BulkQueue::new(counting.clone(), 2));
-        let commit_log = CommitLog::new(Rc::new(disk.clone()), 0, 1, 99, (entries.len() as u64 + 4) << 14);
+        let commit_log = super::new_commit_log(&disk, (entries.len() as u64 + 4) << 14);
         let (group_commit, cache) = (Rc::<GroupCommit>::default(), Rc::new(TailCache::new(0)));
         executor.spawn(queue.run());
         executor.spawn(group_commit.run());

@@ -228,7 +228,7 @@ fn an_unreadable_file_fails_the_replay_instead_of_losing_records() {
     for reads in [0, 1] {
         disk.fail(Fault::on(Operation::Read).path("commit").after(reads).sticky());
         assert!(matches!(replay(&disk, ScanOptions::default()), Err(Error::Io { .. })));
-        let salvaged = replay(&disk, ScanOptions { cache_bytes: 0, is_salvaging: true });
+        let salvaged = replay(&disk, ScanOptions { is_salvaging: true, ..ScanOptions::default() });
         assert!(salvaged.unwrap().iter().all(|(_, losses)| losses.len() == 1));
         disk.heal();
     }

@@ -7,7 +7,7 @@ use storage::cache::TailCache;
 use storage::commit_log::{CommitLog, Limits, Options, ScanOptions};
 use storage::disk::memory::{Counters, EIO, ENOSPC, Executor, Fault, MemoryDisk, Operation};
 use storage::group_commit::{FlushObserver, GroupCommit};
-use storage::log::{Flushed, Log, LogConfig, LogIdentity, ReadOutcome};
+use storage::log::{Flushed, Log, LogConfig, LogIdentity, ReadOutcome, ReadRequest};
 
 use super::dir;
 use crate::support::leftovers::Leftovers;
@@ -20,6 +20,8 @@ pub(crate) struct Observer {
 
 impl FlushObserver for Observer {
     fn flush_began(&self) {}
+
+    fn second_flush_began(&self) {}
 
     fn flush_ended(self: Rc<Self>, _: &Rc<Log>, flushed: Flushed) {
         self.batches.set(self.batches.get() + u64::from(flushed.batches));
@@ -43,12 +45,8 @@ impl Core {
     }
 
     fn on(disk: MemoryDisk, logs: i32, limits: Limits) -> Self {
-        Self::with_options(disk, logs, limits, Options::default())
-    }
-
-    fn with_options(disk: MemoryDisk, logs: i32, limits: Limits, options: Options) -> Self {
         let executor = Executor::new(1);
-        let commit_log = CommitLog::with_options(Rc::new(disk.clone()), (0, 1), 99, limits, options);
+        let commit_log = CommitLog::new(Rc::new(disk.clone()), (0, 1), 99, limits, Options::default());
         executor.block_on(commit_log.prepare()).unwrap();
         let cache = Rc::new(TailCache::new(32 << 20));
         let open = |partition| {
@@ -84,7 +82,7 @@ impl Core {
         }
         self.maintenance();
         for (log, offset) in logs.iter().zip(offsets) {
-            let ReadOutcome::Now(read) = log.read(offset, 1, i64::MAX, true) else {
+            let ReadOutcome::Now(read) = log.read(ReadRequest::new(offset, 1, i64::MAX, true)) else {
                 panic!("the read must be served from memory")
             };
             assert_eq!(read.unwrap().bytes, batch.len());
@@ -237,8 +235,8 @@ fn idle_tails_are_written_at_a_bounded_rate() {
 #[ignore = "slow"]
 fn the_writes_of_many_logs_follow_their_bytes() {
     let limits = Limits { file_bytes: 12 << 20, unwritten_bytes: 2400 << 10, ..Limits::default() };
-    let options = Options { file_bytes_max: 1 << 30, unwritten_bytes_max: 1 << 30, ..Options::default() };
-    let mut core = Core::with_options(MemoryDisk::new(1).immediate(), 500, limits, options);
+    let limits = Limits { file_bytes_max: 1 << 30, unwritten_bytes_max: 1 << 30, ..limits };
+    let mut core = Core::new(500, limits);
     core.commit_log.tick();
     core.run_for_ms(1500);
     let rounds = core.commit_log.written().rounds;

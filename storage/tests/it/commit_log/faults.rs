@@ -191,7 +191,6 @@ fn replay_does_not_restore_data_truncated_after_a_reopen() {
     let mut core = Core::warm(1, 1 << 20);
     let (closed, end) = (Rc::clone(&core.logs[0]), core.logs[0].end_offset());
     let entry = core.executor.block_on(closed.close()).unwrap();
-    core.executor.block_on(closed.revoke_committed()).unwrap();
     // Reopen without the commit log, as after a move to another log directory.
     let (disk, cache) = (Rc::new(core.disk.clone()), Rc::new(TailCache::new(0)));
     let opening = Log::open(disk, dir(0), core.config.clone(), Some(entry), cache, NOW_MS);

@@ -53,8 +53,8 @@ impl Replay {
         let disks: [Rc<dyn Disk>; 2] = [Rc::new(core.disk.kill(1).immediate()), Rc::new(of_file.clone())];
         let key = |at| (dir(at).topic_id, dir(at).partition);
         Executor::new(1).block_on(async {
-            let options = ScanOptions::default();
-            let scan = Scan::read_elastic(&of_file, (1, &name), options, self.cache_bytes_max).await.unwrap();
+            let options = ScanOptions { cache_bytes_max: self.cache_bytes_max, ..ScanOptions::default() };
+            let scan = Scan::read(&of_file, (1, &name), options, &mut |_| {}).await.unwrap();
             of_file.reset_counters();
             self.fault.into_iter().for_each(|fault| of_file.fail(fault));
             loader.set_limit(self.limit_bytes);
@@ -64,10 +64,7 @@ impl Replay {
             let replay = async |at| {
                 let (disk, cache) = (Rc::clone(&disks[0]), Rc::new(TailCache::new(0)));
                 let log = Log::open(disk, dir(at), LogConfig::default(), None, cache, NOW_MS).await.unwrap();
-                assert_eq!(
-                    log.replay_with(&loader, &scan.logs[&key(at)], earlier, NOW_MS).await.unwrap(),
-                    []
-                );
+                assert_eq!(log.replay(&loader, &scan.logs[&key(at)], earlier, NOW_MS).await.unwrap(), []);
                 assert_eq!(log.end_offset(), core.acked.borrow()[at]);
             };
             for logs in order.chunks(if self.is_concurrent { LOGS } else { 1 }) {

@@ -94,6 +94,7 @@ impl Run {
             first_dirty: 0,
             compacted_end: 0,
             now_ms: NOW_MS,
+            expired_ms: NOW_MS,
             delete_retention_ms,
             keys,
         }
@@ -254,6 +255,7 @@ impl Run {
             cleanable: Cleanable::of(&summary, self.first_dirty, min_lag_ms, self.now_ms),
             delete_retention_ms: self.delete_retention_ms,
             now_ms: self.now_ms,
+            expired_ms: self.now_ms,
             key_bytes_max: if self.random.one_in(3) { 0 } else { 1 << 20 },
             key_load: 0.9,
             secret: [self.random.any(), self.random.any()],

@@ -13,7 +13,9 @@ use storage::catalogue::Entry;
 use storage::commit_log::{CommitLog, Limits as CommitLimits, Options, ScanOptions};
 use storage::disk::memory::{ENOSPC, Fault, Operation, Random};
 use storage::disk::{Disk, LocalFuture};
-use storage::log::{AppendError, Durability, Log, LogConfig, Offsets, ReadOutcome, Slices, Stamp};
+use storage::log::{
+    AppendError, Durability, Log, LogConfig, Offsets, ReadOutcome, ReadRequest, Slices, Stamp,
+};
 use storage::retention::Limits;
 
 use super::model::{Batch, Model, ProducerBatch};
@@ -99,10 +101,11 @@ impl Run {
             file_bytes: 2 * self.commit_log_bytes,
             unwritten_bytes: [10_000, 1 << 20][self.random.below(2) as usize],
             segment_write_bytes: [2000, 20_000, 1 << 20][self.random.below(3) as usize],
+            ..CommitLimits::default()
         };
         let options = Options { durability: self.world.config.durability, ..Options::default() };
         let salt = self.random.any();
-        self.commit_log = Some(CommitLog::with_options(disk, (0, self.commit_logs), salt, limits, options));
+        self.commit_log = Some(CommitLog::new(disk, (0, self.commit_logs), salt, limits, options));
         self.commit_log.clone()
     }
 
@@ -339,7 +342,7 @@ impl Run {
     // Reading
 
     fn read(&self, from: i64, bytes_max: usize, before: i64, at_least_one: bool) -> Result<Slices, Error> {
-        match self.log.read(from, bytes_max, before, at_least_one) {
+        match self.log.read(ReadRequest::new(from, bytes_max, before, at_least_one)) {
             ReadOutcome::Now(read) => read,
             ReadOutcome::Later(read) => {
                 let read = self.world.executor.block_on(read);
@@ -445,7 +448,7 @@ impl Run {
             bytes: self.random.one_in(2).then(|| self.random.below(60_000)),
         };
         let now_ms = self.clock + self.random.below(100) as i64;
-        match self.world.executor.block_on(self.log.expire(limits, now_ms)) {
+        match self.world.executor.block_on(self.log.expire(i64::MAX, limits, now_ms)) {
             Ok(due) => {
                 assert_eq!(self.log.start_offset(), due.start_offset);
                 assert!(

@@ -60,6 +60,7 @@ pub(crate) fn task(log: &Rc<Log>, checkpoint: i64, now_ms: i64) -> Task {
         cleanable: Cleanable::of(&log.compaction_summary(), checkpoint, 0, now_ms),
         delete_retention_ms: 0,
         now_ms,
+        expired_ms: now_ms,
         key_bytes_max: 1 << 20,
         key_load: 0.9,
         secret: [3, 4],

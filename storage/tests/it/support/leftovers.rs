@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use storage::Error;
-use storage::commit_log::{EarlierFile, FrameLoader, Leftover, LogKey, Loss, Scan, ScanOptions, parse_file_name};
+use storage::commit_log::{
+    EarlierFile, FrameLoader, Leftover, LogKey, Loss, Scan, ScanOptions, parse_file_name,
+};
 use storage::disk::Disk;
 use storage::disk::memory::MemoryDisk;
 use storage::log::{EarlierFiles, Log};
@@ -39,7 +41,7 @@ impl Leftovers {
         let leftover = self.logs.get(&key).cloned().unwrap_or_default();
         let earlier = EarlierFiles { files: &self.files, disks: std::slice::from_ref(&self.disk), dir: 0 };
         self.loader.hasten(key);
-        let losses = log.replay_with(&self.loader, &leftover, earlier, NOW_MS).await?;
+        let losses = log.replay(&self.loader, &leftover, earlier, NOW_MS).await?;
         self.loader.forget(key);
         Ok(losses)
     }

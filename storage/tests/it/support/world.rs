@@ -10,7 +10,9 @@ use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::Entry;
 use storage::disk::memory::{Executor, MemoryDisk};
-use storage::log::{Appended, Log, LogConfig, LogIdentity, Offsets, ReadOutcome, Slices, Stamp};
+use storage::log::{
+    Appended, Log, LogConfig, LogIdentity, Offsets, ReadOutcome, ReadRequest, Removal, Slices, Stamp,
+};
 
 pub(crate) const NOW_MS: i64 = 1_000_000;
 pub(crate) const TOPIC_ID: Uuid = Uuid([7; 16]);
@@ -72,6 +74,11 @@ impl World {
         appended
     }
 
+    pub(crate) fn delete(&self, log: &Log, id: Uuid) -> Removal {
+        self.executor.block_on(log.start_deletion());
+        self.executor.block_on(log.finish_deletion(id)).unwrap()
+    }
+
     pub(crate) fn read(&self, log: &Rc<Log>, from: i64, bytes_max: usize) -> Result<Slices, Error> {
         self.read_before(log, from, bytes_max, i64::MAX, true)
     }
@@ -84,7 +91,7 @@ impl World {
         before: i64,
         at_least_one: bool,
     ) -> Result<Slices, Error> {
-        match log.read(from, bytes_max, before, at_least_one) {
+        match log.read(ReadRequest::new(from, bytes_max, before, at_least_one)) {
             ReadOutcome::Now(read) => read,
             ReadOutcome::Later(read) => self.executor.block_on(read),
         }
@@ -97,11 +104,18 @@ impl World {
         while from < log.durable_offset() {
             let slices = self.read(log, from, bytes_max)?;
             assert!(slices.next_offset > from, "a read must make progress");
-            assert_eq!(slices.bytes, slices.parts.iter().map(Bytes::len).sum::<usize>());
+            assert_eq!(slices.bytes, slices.parts.iter().map(|part| part.len()).sum::<usize>());
             all.extend(split(&slices));
             from = slices.next_offset;
         }
         Ok(all)
+    }
+}
+
+pub(crate) fn expire_producers(log: &Log, now_ms: i64) {
+    let mut next = Some(i64::MIN);
+    while let Some(from_id) = next {
+        next = log.expire_producers(from_id, now_ms);
     }
 }
 

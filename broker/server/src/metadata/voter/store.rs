@@ -14,7 +14,7 @@ use storage::Error;
 use storage::checkpoint::write_atomically;
 use storage::disk::{Class, Disk, File, Mode, Sync};
 use storage::format::{BALLAST, METADATA_LOG};
-use storage::log::{AppendError, Log, Offsets, ReadOutcome, Stamp};
+use storage::log::{AppendError, Log, Offsets, ReadOutcome, ReadRequest, Stamp};
 
 use crate::metadata::last_committed::LastCommittedFile;
 use crate::metadata::maintenance::MetadataMaintenance;
@@ -113,11 +113,15 @@ impl MetadataStore {
     }
 
     pub(super) async fn read_records(&self, offset: i64, bytes_max: usize) -> Result<Bytes, Error> {
-        let mut slices = match self.log.read(offset, bytes_max, i64::MAX, true) {
+        let mut slices = match self.log.read(ReadRequest::new(offset, bytes_max, i64::MAX, true)) {
             ReadOutcome::Now(slices) => slices?,
             ReadOutcome::Later(slices) => slices.await?,
         };
-        Ok(if slices.parts.len() == 1 { slices.parts.remove(0) } else { slices.parts.concat().into() })
+        Ok(if slices.parts.len() == 1 {
+            slices.parts.remove(0).into_bytes()
+        } else {
+            slices.parts.concat().into()
+        })
     }
 
     /// Returns the size of a snapshot, and its bytes from `position` on.

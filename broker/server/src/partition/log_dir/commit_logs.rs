@@ -176,7 +176,7 @@ impl Leftovers {
         }
         let (leftover, files) = (self.of(PartitionId::of(log.dir())), self.files());
         let earlier = EarlierFiles { files: &files, disks: &self.disks, dir };
-        log.replay_with(&self.loader, &leftover, earlier, host().wall_ms()).await
+        log.replay(&self.loader, &leftover, earlier, host().wall_ms()).await
     }
 
     /// Drops a partition's frames, which are replayed or belong to a replica that no longer exists.

@@ -6,7 +6,7 @@ use cli::failure::Failure;
 use cli::output::Output;
 use protocol::records::compression::Decompressor;
 use protocol::records::legacy::entries;
-use storage::commit_log::{FoundFrame, Frame, FrameHeader, LeftoverCommitLog, Scan, ScanOptions};
+use storage::commit_log::{FoundFrame, Frame, FrameHeader, Scan, ScanOptions};
 
 use super::{Depth, dump_batch, file_name};
 use crate::offline::plain_disk::{PlainDisk, poll_ready};
@@ -27,24 +27,20 @@ pub(super) fn dump(
     };
     let scan = poll_ready(Scan::read(&disk, (0, name), ScanOptions::default(), &mut print));
     printed?;
-    let file = match scan.and_then(|scan| scan.file.error.clone().map_or(Ok(scan.file), Err)) {
-        Ok(file) => file,
+    let scan = match scan.and_then(|scan| scan.file.error.clone().map_or(Ok(scan), Err)) {
+        Ok(scan) => scan,
         Err(error) => return Ok(Some(format!("and cannot be read: {error}"))),
     };
-    if file.is_legacy {
-        let read = poll_ready(LeftoverCommitLog::read(&disk, name));
-        let read = read.map_err(|error| Failure::failed(error.to_string()))?;
-        for Frame { topic_id, partition, follows, bytes } in read.frames {
-            printer
-                .output
-                .line(&format!("Frame topicId: {topic_id} partition: {partition} follows: {follows}"))?;
-            printer.batches(&bytes, 0)?;
-        }
+    for Frame { topic_id, partition, follows, bytes } in scan.legacy_frames() {
+        printer
+            .output
+            .line(&format!("Frame topicId: {topic_id} partition: {partition} follows: {follows}"))?;
+        printer.batches(&bytes, 0)?;
     }
-    if let Some(position) = file.torn {
+    if let Some(position) = scan.file.torn {
         output.line(&format!("The write at byte {position} was in flight when the broker stopped"))?;
     }
-    Ok(file.corruption.first().map(|first| format!("at byte {}: {}", first.position, first.found)))
+    Ok(scan.file.corruption.first().map(|first| format!("at byte {}: {}", first.position, first.found)))
 }
 
 struct Printer<'a, 'w> {

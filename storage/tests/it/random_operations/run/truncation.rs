@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use storage::Error;
-use storage::log::ReadOutcome;
+use storage::log::{ReadOutcome, ReadRequest};
 
 use super::Run;
 use crate::support::world::split;
@@ -97,7 +97,9 @@ impl Run {
         let (start, durable) = (self.log.start_offset(), self.log.durable_offset());
         for _ in 0..self.random.below(3) {
             let from = start + self.random.below((durable - start) as u64 + 1) as i64;
-            let ReadOutcome::Later(read) = self.log.read(from, 5000, i64::MAX, true) else { continue };
+            let ReadOutcome::Later(read) = self.log.read(ReadRequest::new(from, 5000, i64::MAX, true)) else {
+                continue;
+            };
             let batches = self.model.batches.clone();
             self.world.executor.spawn(async move {
                 let Ok(slices) = read.await else { return };
