@@ -16,8 +16,6 @@
 //!   partition, and both are correct.
 //! - If a partition moves to another core, that core's file is written first, with the higher sequence
 //!   number.
-//! - A *legacy* file is an unsealed one of version 1. Its writer could not read the sequence numbers of
-//!   version 2, so [`read_all`] ranks it highest. It is therefore replaced before any request is served.
 
 mod amendment;
 mod entry;
@@ -36,7 +34,7 @@ use protocol::ids::Uuid;
 use crate::Error;
 use crate::checkpoint::read_small_file;
 use crate::disk::{Class, Disk, File, Mode, Sync};
-use crate::format::{CATALOGUE_VERSION, Corruption, TEMP_SUFFIX};
+use crate::format::{Corruption, TEMP_SUFFIX};
 use crate::syncer::Syncer;
 
 /// The merged content of the catalogue files of all cores.
@@ -99,36 +97,15 @@ impl MergedCatalogue {
 /// Reads and merges the catalogue files in a data directory, ignoring those from an epoch before `since`.
 /// Fails only on an I/O error other than an unreadable block.
 pub async fn read_all(disk: &dyn Disk, directory_id: Uuid, since: i32) -> Result<MergedCatalogue, Error> {
-    let (mut files, mut legacy) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
     for entry in disk.list("").await.map_err(|error| Error::io("", error))? {
         if entry.is_dir || parse_file_name(&entry.name).is_none() {
             continue;
         }
-        let bytes = read_bytes(disk, &entry.name).await?;
-        let group = if bytes.as_ref().is_ok_and(|it| file::is_legacy(it)) { &mut legacy } else { &mut files };
-        group.push((entry.name, bytes.and_then(|it| decode(&it, directory_id))));
+        let decoded = read(disk, &entry.name, directory_id).await?;
+        files.push((entry.name, decoded));
     }
-    let sequences = files.iter().flat_map(|(_, it)| it).map(|it| it.header.sequence.saturating_add(1));
-    let above = sequences.max().unwrap_or(0);
-    for decoded in legacy.iter_mut().flat_map(|(_, it)| it) {
-        decoded.header.sequence = decoded.header.sequence.saturating_add(above);
-    }
-    files.append(&mut legacy);
     Ok(MergedCatalogue::merge(files, since))
-}
-
-/// Whether one of the files of `cores` is a legacy file.
-pub async fn has_legacy_file(disk: &dyn Disk, cores: &[u32]) -> Result<bool, Error> {
-    for path in cores.iter().copied().map(file_name) {
-        let failed = |error| Error::io(&path, error);
-        let opened = disk.open(&path, Mode::Buffered).await.map_err(failed)?;
-        // A file with an unreadable header is ignored.
-        let header = opened.read_at(0, file::HEADER_BYTES, Class::Background).await.map_err(failed);
-        if header.map(|it| file::is_legacy(&it)).or_else(|error| Corruption::of(error).map(|_| false))? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// Reads one file for [`MergedCatalogue::merge`]. Fails only on an I/O error.
@@ -137,12 +114,8 @@ pub async fn read(
     name: &str,
     directory_id: Uuid,
 ) -> Result<Result<Decoded, Corruption>, Error> {
-    Ok(read_bytes(disk, name).await?.and_then(|bytes| decode(&bytes, directory_id)))
-}
-
-async fn read_bytes(disk: &dyn Disk, name: &str) -> Result<Result<Bytes, Corruption>, Error> {
     match read_small_file(disk, name, FILE_BYTES_MAX).await {
-        Ok(bytes) => Ok(Ok(bytes.unwrap_or_default())),
+        Ok(bytes) => Ok(decode(&bytes.unwrap_or_default(), directory_id)),
         Err(error) => Corruption::of(error).map(Err),
     }
 }
@@ -150,22 +123,11 @@ async fn read_bytes(disk: &dyn Disk, name: &str) -> Result<Result<Bytes, Corrupt
 /// Atomically replaces one core's catalogue file. Writes in pieces, so that other tasks can run in between.
 /// The caller may reuse the frames of unchanged partitions.
 pub async fn write(disk: &dyn Disk, header: &Header, frames: &[Frame]) -> Result<(), Error> {
-    write_as(CATALOGUE_VERSION, disk, header, frames).await
-}
-
-/// As [`write()`], for a sealed file that 0.2.0 can read. No entry of any core may omit producers, because
-/// 0.2.0 assumes that the sealed files that it can read list every log.
-pub async fn write_version_1(disk: &dyn Disk, header: &Header, frames: &[Frame]) -> Result<(), Error> {
-    assert!(header.seal.is_some(), "version 1 cannot be amended");
-    write_as(1, disk, header, frames).await
-}
-
-async fn write_as(version: u32, disk: &dyn Disk, header: &Header, frames: &[Frame]) -> Result<(), Error> {
     let path = file_name(header.core);
     let temp_path = format!("{path}{TEMP_SUFFIX}");
     let failed = |error| Error::io(&path, error);
     let file = disk.open(&temp_path, Mode::BufferedCreate).await.map_err(failed)?;
-    write_frames(&*file, 0, file::encode_as(version, header, frames), frames).await.map_err(failed)?;
+    write_frames(&*file, 0, encode(header, frames), frames).await.map_err(failed)?;
     Syncer::alone(disk).publish(&*file, &temp_path, &path).await
 }
 

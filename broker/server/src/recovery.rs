@@ -268,10 +268,9 @@ impl OpenDir {
         // The log keeps its lease, so the loss is found again.
         let is_postponed = !corruption.is_empty() && !self.is_salvaging;
         let is_incomplete = recovery_report::report(&log, if is_postponed { &[] } else { &losses });
-        // The log keeps its own marker for the next start, but earlier versions ignore that. In a cluster,
-        // the election raises the epoch.
-        let has_lost_cache = recovery_report::report_write_cache(&log) && layout.is_only_broker();
-        if is_incomplete || has_lost_cache {
+        // The log keeps its marker, so the next start raises its epoch.
+        recovery_report::report_write_cache(&log);
+        if is_incomplete {
             // Order: before the commit logs are removed, after which nothing shows that these offsets were
             // used.
             // Kafka: its controllers raise the leader epoch at every restart of a broker anyway.

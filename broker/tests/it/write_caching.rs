@@ -1,6 +1,5 @@
 //! A topic with `write.caching` beside one without, across a shutdown and a kill.
 
-use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
@@ -78,7 +77,7 @@ fn only_a_kill_loses_cached_records_and_starts_a_leader_epoch() {
 }
 
 #[test]
-fn recover_reports_a_lost_cache_and_requests_new_epochs_only_on_a_single_node() {
+fn recover_reports_a_lost_cache_and_leaves_its_marker_for_the_next_start() {
     let mut server =
         Server::start("write-caching-recover", &["--shards", "1", "--set", "commit_log_bytes=0"]);
     server.stdout_of(&["topic", "create", "synced"], "");
@@ -89,17 +88,8 @@ fn recover_reports_a_lost_cache_and_requests_new_epochs_only_on_a_single_node() 
         data.join("cached-0/millstream-write-caching").exists()
     });
     server.kill();
-    let wants_new_epochs = || {
-        let mut command = Command::new(binary());
-        let done = command.args(["recover", "--data-dir"]).arg(&data).output().unwrap();
-        assert!(done.status.success() && String::from_utf8_lossy(&done.stderr).contains(LOSS), "{done:?}");
-        data.join(UNSYNCED).exists()
-    };
-
-    // A disk without the metadata may be a cluster member's, all of whose replicas would count as incomplete.
-    let (metadata, elsewhere) = (data.join("__cluster_metadata-0"), data.with_file_name("metadata"));
-    fs::rename(&metadata, &elsewhere).unwrap();
-    assert!(!wants_new_epochs());
-    fs::rename(&elsewhere, &metadata).unwrap();
-    assert!(wants_new_epochs());
+    let done = Command::new(binary()).args(["recover", "--data-dir"]).arg(&data).output().unwrap();
+    assert!(done.status.success() && String::from_utf8_lossy(&done.stderr).contains(LOSS), "{done:?}");
+    assert!(data.join("cached-0/millstream-write-caching").exists());
+    assert!(!data.join(UNSYNCED).exists(), "the other replicas would count as incomplete");
 }

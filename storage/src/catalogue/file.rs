@@ -95,20 +95,10 @@ impl Frame {
 
 /// Encodes the file header for `frames`, which follow it in the file.
 pub fn encode(header: &Header, frames: &[Frame]) -> Vec<u8> {
-    encode_as(CATALOGUE_VERSION, header, frames)
-}
-
-/// Whether this starts an unsealed file of version 1, which only 0.2.0 and earlier write.
-pub(super) fn is_legacy(bytes: &[u8]) -> bool {
-    decode_header(bytes).is_ok_and(|(header, ..)| header.seal.is_none())
-        && u32::from_le_bytes(bytes_at(bytes, 8)) == 1
-}
-
-pub(super) fn encode_as(version: u32, header: &Header, frames: &[Frame]) -> Vec<u8> {
     let bytes: usize = frames.iter().map(|frame| frame.0.len()).sum();
     let mut out = Vec::with_capacity(HEADER_BYTES);
     out.extend(CATALOGUE_MAGIC);
-    out.extend(version.to_le_bytes());
+    out.extend(CATALOGUE_VERSION.to_le_bytes());
     out.extend([0; 4]);
     out.extend(header.core.to_le_bytes());
     out.extend(u32::from(header.seal.is_some()).to_le_bytes());
@@ -248,7 +238,7 @@ fn frame_crc(frame: &[u8]) -> u32 {
 }
 
 const NAME: &str = "millstream-catalogue-";
-pub(super) const HEADER_BYTES: usize = 80;
+const HEADER_BYTES: usize = 80;
 const HEADER_CHECKED_FROM: usize = 16;
 const FRAME_HEADER_BYTES: usize = 16;
 const ALIGNMENT: usize = 16;

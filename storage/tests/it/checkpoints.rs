@@ -254,25 +254,16 @@ fn listed_and_scanned_producers_keep_their_full_expiry() {
 }
 
 #[test]
-fn only_an_unsealed_file_of_version_1_outranks_higher_sequence_numbers() {
-    let (World { disk, executor, .. }, directory_id) = (World::new(1), Uuid([1; 16]));
-    let frames =
-        |log_start_offset| [Frame::new(&Entry { topic: "a".into(), log_start_offset, ..Entry::default() })];
-    let header = |core, sequence, seal| Header { core, sequence, directory_id, seal, epoch: 1 };
-    let read = || {
-        let merged = executor.block_on(catalogue::read_all(&disk, directory_id, 0)).unwrap();
-        let has_legacy = executor.block_on(catalogue::has_legacy_file(&disk, &merged.cores)).unwrap();
-        (merged.entries[&("a".into(), 0)].log_start_offset, has_legacy)
-    };
-    let seal = Some(Seal { broker_epoch: 1, recovery_points_crc: 1 });
-    executor.block_on(catalogue::write_version_1(&disk, &header(0, 8, seal), &frames(1))).unwrap();
-    assert_eq!(disk.contents(&catalogue::file_name(0)).unwrap()[8], 1);
-    executor.block_on(catalogue::write(&disk, &header(1, 9, None), &frames(2))).unwrap();
-    assert_eq!(read(), (2, false));
-    executor.block_on(catalogue::write(&disk, &header(0, 0, None), &frames(3))).unwrap();
-    // Turns version 2 into 1.
-    (0..2).for_each(|bit| disk.flip_bit(&catalogue::file_name(0), 8, bit));
-    assert_eq!(read(), (3, true));
+fn files_of_version_1_are_read_whether_sealed_or_not() {
+    let entry = Entry { topic: "a".into(), log_start_offset: 3, ..Entry::default() };
+    for seal in [None, Some(Seal { broker_epoch: 1, recovery_points_crc: 1 })] {
+        let header = Header { core: 0, sequence: 8, directory_id: Uuid([1; 16]), seal, epoch: 1 };
+        let frames = [Frame::new(&entry)];
+        let mut bytes = [&catalogue::encode(&header, &frames), frames[0].as_bytes()].concat();
+        bytes[8] = 1;
+        let decoded = catalogue::decode(&bytes, header.directory_id).unwrap();
+        assert_eq!((decoded.header, decoded.entries, decoded.damage), (header, vec![entry.clone()], None));
+    }
 }
 
 #[test]

@@ -33,7 +33,6 @@ pub(crate) struct ClosedLogs {
     lines: Lines,
     /// The logs that failed to close.
     failures: usize,
-    fits_version_1: bool,
 }
 
 /// One core's part of the catalogues of a directory.
@@ -86,12 +85,8 @@ fn ignore_disk_full(written: Result<(), Error>) -> Result<(), Error> {
 impl Maintenance {
     /// Prepares for a changed number of cores, after which each core must replace a file that holds other
     /// cores' entries. Until all have done so, a file named after a nonexistent core holds all entries.
-    /// Legacy files are replaced in the same way. Returns the indexes of the affected log directories.
-    pub(crate) async fn gather_catalogues(
-        &self,
-        shutdowns: &[LastShutdown],
-        epochs: Epochs,
-    ) -> Result<Vec<usize>, Error> {
+    /// Returns the indexes of the affected log directories.
+    pub(crate) async fn gather_catalogues(&self, epochs: Epochs) -> Result<Vec<usize>, Error> {
         let mut gathered = Vec::new();
         for (dir_index, log_dir) in self.partitions.log_dirs.iter().enumerate() {
             let files = log_dir.disk.list("").await.map_err(|error| Error::io("", error))?;
@@ -101,9 +96,7 @@ impl Maintenance {
                 .filter_map(|it| catalogue::parse_file_name(&it.name))
                 .collect();
             let core = self.context.cores as u32;
-            let has_legacy_file =
-                !shutdowns[dir_index].was_clean && catalogue::has_legacy_file(&*log_dir.disk, &cores).await?;
-            if !has_legacy_file && cores.iter().max().is_none_or(|last| *last == core - 1) {
+            if cores.iter().max().is_none_or(|last| *last == core - 1) {
                 continue;
             }
             let directory_id = log_dir.id();
@@ -340,7 +333,7 @@ impl Maintenance {
         for line in lines.values_mut() {
             line.high_watermark = line.high_watermark.or(line.recovery_point);
         }
-        ClosedLogs { lines, failures, fits_version_1: log_dir.catalogue.fits_version_1() }
+        ClosedLogs { lines, failures }
     }
 
     /// Completes a clean shutdown on core 0, given what each core has closed. A directory in which a log
@@ -371,7 +364,6 @@ impl Maintenance {
     async fn seal_dir(&self, dir: usize, closed: Vec<ClosedLogs>, broker_epoch: i64) -> Result<(), Error> {
         let log_dir = &self.partitions.log_dirs[dir];
         let failures: usize = closed.iter().map(|it| it.failures).sum();
-        let is_version_1 = closed.iter().all(|it| it.fits_version_1);
         let lines = closed.into_iter().flat_map(|it| it.lines).collect();
         let writer = self.checkpoint_files[dir].writer(&*log_dir.disk).await;
         let recovery_points_crc = writer.expect("a directory is sealed once").seal(&lines).await?;
@@ -383,7 +375,7 @@ impl Maintenance {
         let sealing = (0..self.context.cores).map(|core| {
             self.on(core, async move |it| {
                 let log_dir = &it.partitions.log_dirs[dir];
-                log_dir.catalogue.seal(&*log_dir.disk, log_dir.id(), seal, is_version_1).await
+                log_dir.catalogue.seal(&*log_dir.disk, log_dir.id(), seal).await
             })
         });
         join_all(sealing).await.into_iter().collect()

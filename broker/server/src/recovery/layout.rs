@@ -132,11 +132,6 @@ impl<'a> Layout<'a> {
         Ok(Some((dir, topic.name.to_string())))
     }
 
-    /// False if the metadata is unknown.
-    pub(super) fn is_only_broker(&self) -> bool {
-        self.metadata.is_some_and(|metadata| metadata.image.brokers.len() <= 1)
-    }
-
     /// Whether the log has a directory.
     pub(super) fn is_stored(&self, log: &LogIdentity) -> bool {
         self.stored.contains_key(&PartitionId { topic: log.topic_id, index: log.partition })

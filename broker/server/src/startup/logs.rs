@@ -33,7 +33,7 @@ pub(super) async fn prepare_logs(
     let has_recovery_points: Vec<_> =
         stops.iter().map(|it| it.was_clean() || epochs.kafka_ran_last()).collect();
     shard.maintenance.load_checkpoints(removed, &has_recovery_points).await?;
-    let gathered = shard.maintenance.gather_catalogues(&stops, epochs).await?;
+    let gathered = shard.maintenance.gather_catalogues(epochs).await?;
     shard.maintenance.load_catalogues(stops, &gathered, epochs).await?;
     let writing = shard.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
         let (shard, gathered) = (shard.clone(), gathered.clone());

@@ -226,25 +226,15 @@ impl Catalogue {
             return Ok(());
         }
         self.is_dirty.set(false);
-        self.write(disk, directory_id, None, false).await.inspect_err(|_| self.is_dirty.set(true))
+        self.write(disk, directory_id, None).await.inspect_err(|_| self.is_dirty.set(true))
     }
 
-    pub(crate) fn fits_version_1(&self) -> bool {
-        !self.entries.borrow().values().any(Entry::omits_producers)
-    }
-
-    /// Writes the last file of this run, after all logs were closed. All cores must use the same version.
-    pub(crate) async fn seal(
-        &self,
-        disk: &dyn Disk,
-        directory_id: Uuid,
-        seal: Seal,
-        is_version_1: bool,
-    ) -> Result<(), Error> {
+    /// Writes the last file of this run, after all logs were closed.
+    pub(crate) async fn seal(&self, disk: &dyn Disk, directory_id: Uuid, seal: Seal) -> Result<(), Error> {
         assert!(self.phase.get() == Phase::Closing, "the logs are closed before the seal");
         let _guard = self.write_lock.lock().await;
         self.phase.set(Phase::Sealed);
-        self.write(disk, directory_id, Some(seal), is_version_1 && self.fits_version_1()).await
+        self.write(disk, directory_id, Some(seal)).await
     }
 
     /// Returns false if the file has to be rewritten instead.
@@ -272,24 +262,14 @@ impl Catalogue {
         is_appended
     }
 
-    async fn write(
-        &self,
-        disk: &dyn Disk,
-        directory_id: Uuid,
-        seal: Option<Seal>,
-        is_version_1: bool,
-    ) -> Result<(), Error> {
+    async fn write(&self, disk: &dyn Disk, directory_id: Uuid, seal: Option<Seal>) -> Result<(), Error> {
         let (core, sequence) = (host().core() as u32, self.sequence.replace(self.sequence.get() + 1));
         let header = Header { core, sequence, directory_id, seal, epoch: self.epoch.get() };
         // An entry that changes meanwhile is saved again.
         self.changed.take();
         let frames = self.encode_entries().await;
         self.spare_bytes.set(total_bytes(&frames).max(AMENDMENT_BYTES_MIN));
-        let written = if is_version_1 {
-            catalogue::write_version_1(disk, &header, &frames).await
-        } else {
-            catalogue::write(disk, &header, &frames).await
-        };
+        let written = catalogue::write(disk, &header, &frames).await;
         Workload::of(frames.len()).discard(frames);
         written
     }

@@ -394,26 +394,3 @@ fn pins_may_change_after_a_crash_that_follows_a_move() {
         assert_eq!(run.end_offset(), end);
     }
 }
-
-/// Version 0.2.0 cannot read files of version 2, and restarts its sequence numbers.
-#[test]
-fn a_catalogue_from_before_a_rollback_is_outranked_even_on_a_full_disk() {
-    let mut run = Run::for_moves(&[], &[]);
-    run.write(0..3);
-    run.world.run_for(Duration::from_secs(6));
-    run.node.crash(Crash::Killed);
-    let owner = run.catalogued_on()[0] as u32;
-    let file = run.node.disk.contents(&catalogue::file_name(owner)).unwrap();
-    let decoded = catalogue::decode(&file, run.node.directory_id().unwrap()).unwrap();
-    for (core, version, sequence, log_start_offset) in [(owner, 1, 0, 0), ((owner + 1) % 3, 2, 50, 2)] {
-        let frames =
-            [catalogue::Frame::new(&catalogue::Entry { log_start_offset, ..decoded.entries[0].clone() })];
-        let mut bytes = catalogue::encode(&catalogue::Header { core, sequence, ..decoded.header }, &frames);
-        bytes[8] = version;
-        bytes.extend(frames[0].as_bytes());
-        run.node.disk.put(&catalogue::file_name(core), &bytes);
-    }
-    run.node.disk.fail(Fault::on(Operation::Write).path("catalogue").errno(ENOSPC).sticky());
-    run.node.start(3);
-    assert_eq!(run.end_offset(), 3, "the records are read from offset 0");
-}
