@@ -156,14 +156,13 @@ pub(crate) struct Membership {
     backlog: Cell<Entry>,
 }
 
-impl Membership {}
+impl Membership {
+    pub(crate) fn new(member: Weak<dyn Member>) -> Self {
+        Self { member, regions: Default::default(), backlog: Cell::default() }
+    }
+}
 
 impl CommitLog {
-    /// As [`Self::with_limits`], with a file of up to `bytes` and the default limits otherwise.
-    pub fn new(disk: Rc<dyn Disk>, core: u32, number: u64, salt: u64, bytes: u64) -> Rc<Self> {
-        Self::with_limits(disk, core, number, salt, Limits { file_bytes: bytes, ..Limits::default() })
-    }
-
     /// `number` must exceed that of every commit log in the directory, and `salt` must be random. The file is
     /// created only when it is needed.
     pub fn new(

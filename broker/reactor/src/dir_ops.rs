@@ -5,8 +5,6 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
@@ -19,13 +17,11 @@ pub(crate) struct DirOps {
     root: PathBuf,
     /// The number of its device. It is read once, because a disk that hangs may not even report that.
     device: Option<u64>,
-    /// A link or a mount point has led to a file on another filesystem.
-    spans_devices: Arc<AtomicBool>,
 }
 
 impl DirOps {
     pub(crate) fn new(root: PathBuf) -> Self {
-        Self { device: fs::metadata(&root).ok().map(|it| it.dev()), spans_devices: Arc::default(), root }
+        Self { device: fs::metadata(&root).ok().map(|it| it.dev()), root }
     }
 
     /// Resolves a relative path, rejecting any that could escape the data directory.
@@ -54,14 +50,10 @@ impl DirOps {
         let (path, flags) =
             (self.path(relative)?, if direct && is_direct(mode) { libc::O_DIRECT } else { 0 });
         // A read that updates the access time may wait for the journal. Only a file's owner can prevent that.
-        let file = match options.custom_flags(flags | libc::O_NOATIME).open(&path) {
+        match options.custom_flags(flags | libc::O_NOATIME).open(&path) {
             Err(error) if error.raw_os_error() == Some(libc::EPERM) => options.custom_flags(flags).open(path),
             opened => opened,
-        }?;
-        if is_direct(mode) {
-            self.check_device(&file)?;
         }
-        Ok(file)
     }
 
     pub(crate) fn list(&self, relative: &str) -> io::Result<Vec<Entry>> {
@@ -109,15 +101,6 @@ impl DirOps {
     pub(crate) fn open_on_device(&self, relative: &str) -> Option<File> {
         let file = File::open(self.path(relative).ok()?).ok()?;
         (file.metadata().ok()?.dev() == self.device?).then_some(file)
-    }
-
-    pub(crate) fn spans_devices(&self) -> bool {
-        self.spans_devices.load(Ordering::Relaxed)
-    }
-
-    fn check_device(&self, file: &File) -> io::Result<()> {
-        self.spans_devices.fetch_or(Some(file.metadata()?.dev()) != self.device, Ordering::Relaxed);
-        Ok(())
     }
 
     /// The device's name, such as `nvme0n1p1`, or else its number.

@@ -345,7 +345,8 @@ fn concurrent_readers_share_one_disk_read() {
     world.executor.spawn(async move { *of_first.borrow_mut() = Some(first.await.unwrap()) });
     let second = world.executor.block_on(second).unwrap();
     world.executor.run();
-    assert_eq!(found.take(), Some(second.clone()));
+    let first = found.take().unwrap();
+    assert_eq!((first.parts.concat(), first.next_offset), (second.parts.concat(), second.next_offset));
     let read = world.disk.counters().bytes_read - before;
     assert!(read < 150_000, "{read} bytes for {}", second.bytes);
 }

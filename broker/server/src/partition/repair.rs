@@ -7,7 +7,7 @@ use protocol::error_code::ErrorCode;
 use reactor::host;
 use storage::catalogue::Entry;
 use storage::format::{SegmentFile, parse_segment_file_name, segment_file_name};
-use storage::log::{Log, ReadOutcome};
+use storage::log::{Log, ReadOutcome, ReadRequest};
 use storage::repair::salvage;
 use storage::verify::LogLayout;
 use storage::{Error, retention};

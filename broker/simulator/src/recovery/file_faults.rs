@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use protocol::records::batch::batches;
 use storage::catalogue;
 use storage::checkpoint::parse_partition_metadata;
-use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};
 use storage::format::META_PROPERTIES;
 

@@ -94,7 +94,6 @@ impl Run {
             first_dirty: 0,
             compacted_end: 0,
             now_ms: NOW_MS,
-            expired_ms: NOW_MS,
             delete_retention_ms,
             keys,
         }
