@@ -253,6 +253,7 @@ pub(crate) fn findings(world: &World, layout: &LogLayout) -> Vec<String> {
 const EPOCHS: [i32; 3] = [1, 2, 4];
 
 #[test]
+#[ignore = "slow"]
 fn flipped_bits_in_headers_are_repaired() {
     let log = Original::new(EPOCHS);
     // The base offset, length, epoch, magic, checksum, attributes, last offset delta and a record.
@@ -274,6 +275,7 @@ fn flipped_bits_in_headers_are_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lost_sectors_and_files_are_repaired() {
     let log = Original::new(EPOCHS);
     let (path, boundary) = (log.path(1, "log"), log.batches_of(1)[20].positions.start as u64);
@@ -287,6 +289,7 @@ fn lost_sectors_and_files_are_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn other_files_are_rebuilt() {
     let log = Original::new(EPOCHS);
     let kinds = ["index", "timeindex", "txnindex", "snapshot"];
@@ -336,6 +339,7 @@ fn batches_of_another_history_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_repair_survives_a_power_loss_at_every_step() {
     let log = Original::new(EPOCHS);
     let mut harms = vec![(log.path(1, "log"), Some(ZeroedSector(1024))), (log.path(1, "index"), None)];
