@@ -290,8 +290,8 @@ impl Producers {
         self.unreplicated.retain(|first_offset, _| later.unreplicated.contains_key(first_offset));
     }
 
-    /// One short step of removing the producers that have been idle for `expiry_ms` and have no open transaction.
-    /// Returns the producer id at which the next one starts.
+    /// One short step of removing the producers that have been idle for `expiry_ms` and have no open
+    /// transaction. Returns the producer id at which the next one starts.
     pub fn expire(&mut self, from_id: i64, now_ms: i64, expiry_ms: i64) -> Option<i64> {
         let (mut expired, mut next) = (Vec::new(), None);
         for (visited, (id, producer)) in self.entries.iter_from(from_id).enumerate() {
