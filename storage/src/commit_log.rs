@@ -10,7 +10,7 @@
 //!   and fsync their segments, then the file header marks the region as no longer live, and only then is the
 //!   region reused.
 //! - Frames only duplicate batches, with their offsets. A log opened after a crash replays only the batches
-//!   beyond its end offset ([`Log::replay_leftover`](crate::log::Log::replay_leftover)).
+//!   beyond its end offset ([`Log::replay`](crate::log::Log::replay)).
 //! - A log writes frames only under a [lease](crate::lease), and the file is removed only after all its
 //!   leases are released.
 //!
@@ -43,10 +43,9 @@ mod source;
 mod space;
 mod sync_back;
 mod turns;
-mod whole_file;
 mod writer;
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::{Rc, Weak};
 
@@ -60,13 +59,11 @@ pub use self::forwarder::{Frames, Peers, Receipt};
 pub use self::leftover::{DiscardReason, Leftover, LogKey, Loss, LossCause};
 pub use self::legacy::Frame;
 pub(crate) use self::legacy::without_revoked;
-#[doc(hidden)]
 pub use self::loader::FrameLoader;
 pub(crate) use self::loader::FrameReader;
 use self::members::Members;
 pub use self::options::{Limits, Options, Sharing};
 use self::policy::Policy;
-#[doc(hidden)]
 pub use self::policy::{Clock, CommitMode};
 pub use self::region_scan::FoundFrame;
 use self::regions::{Regions, Registration};
@@ -74,11 +71,9 @@ pub use self::scan::{Scan, ScanOptions};
 use self::space::Space;
 pub(crate) use self::sync_back::SyncRecorder;
 pub use self::turns::{TurnKind, Turns};
-pub use self::whole_file::LeftoverCommitLog;
 use self::writer::Writer;
 pub(crate) use self::writer::{Destination, Round, Staging};
 use crate::Error;
-pub use crate::compat::commit_log::*;
 use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
 use crate::lease::CommitLogId;
 use crate::segment::tail::WRITE_BYTES_MAX;
@@ -108,7 +103,6 @@ pub struct CommitLog {
     forwarder: Option<Forwarder>,
     /// The cores that share this commit log.
     active_cores: ActiveCores,
-    clock: OnceCell<Clock>,
     /// See [`Disk::forces_overlap`].
     forces_overlap: bool,
     /// None of these cells is borrowed across an await.
@@ -169,19 +163,9 @@ impl Membership {
 }
 
 impl CommitLog {
-    /// As [`Self::with_limits`], with a file of up to `bytes` and the default limits otherwise.
-    pub fn new(disk: Rc<dyn Disk>, core: u32, number: u64, salt: u64, bytes: u64) -> Rc<Self> {
-        Self::with_limits(disk, core, number, salt, Limits { file_bytes: bytes, ..Limits::default() })
-    }
-
-    /// As [`Self::with_options`], with the default options.
-    pub fn with_limits(disk: Rc<dyn Disk>, core: u32, number: u64, salt: u64, limits: Limits) -> Rc<Self> {
-        Self::with_options(disk, (core, number), salt, limits, Options::default())
-    }
-
     /// `number` must exceed that of every commit log in the directory, and `salt` must be random. The file is
     /// created only when it is needed.
-    pub fn with_options(
+    pub fn new(
         disk: Rc<dyn Disk>,
         (core, number): (u32, u64),
         salt: u64,
@@ -191,7 +175,6 @@ impl CommitLog {
         assert!(limits.segment_write_bytes <= SEGMENT_WRITE_BYTES_MAX, "{limits:?}");
         let sharing = options.sharing.clone().filter(|it| it.host != core);
         Rc::new(Self {
-            clock: OnceCell::new(),
             forces_overlap: disk.forces_overlap(),
             disk,
             name: file_name(core, number),
@@ -199,7 +182,7 @@ impl CommitLog {
             salt,
             limits,
             writer: RefCell::default(),
-            policy: RefCell::default(),
+            policy: RefCell::new(Policy::new(options.fixed_mode)),
             regions: RefCell::new(Regions::new(limits.file_bytes)),
             space: RefCell::default(),
             backlog: RefCell::new(Backlog::new(limits, options.cores)),

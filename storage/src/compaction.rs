@@ -18,7 +18,6 @@ pub(crate) mod transactions;
 use std::ops::Range;
 use std::rc::Rc;
 
-pub use crate::compat::compaction::*;
 use crate::disk::LocalFuture;
 use crate::segment::info::SegmentInfo;
 
@@ -79,7 +78,6 @@ impl Cleanable {
     }
 
     /// The most memory that the key map can use at this load factor.
-    #[doc(hidden)]
     pub fn key_bytes_max(&self, load: f64) -> usize {
         key_offsets::KeyOffsets::bytes_for(self.end - self.first_dirty, load)
     }
@@ -99,6 +97,8 @@ pub struct Task {
     pub cleanable: Cleanable,
     pub delete_retention_ms: i64,
     pub now_ms: i64,
+    /// Tombstones and markers are removed only if their delete horizon is this or earlier.
+    pub expired_ms: i64,
     /// Memory limit of the key map. `key_load` is its maximum load factor.
     pub key_bytes_max: usize,
     pub key_load: f64,

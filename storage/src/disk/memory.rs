@@ -19,7 +19,6 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use self::content::Content;
-#[doc(hidden)]
 pub use self::content::Damage;
 pub use self::executor::{Executor, pause};
 use self::faults::Faults;
@@ -109,13 +108,11 @@ impl MemoryDisk {
     }
 
     /// Sets [`Disk::forces_overlap`], which outlasts crashes.
-    #[doc(hidden)]
     pub fn force_overlap(&self) {
         self.state.borrow_mut().forces_overlap = true;
     }
 
     /// How many group commits have reached the disk before an earlier one of their file, in all runs.
-    #[doc(hidden)]
     pub fn overtaking_commits(&self) -> u64 {
         self.state.borrow().overtaking_commits
     }
@@ -194,7 +191,6 @@ impl MemoryDisk {
     }
 
     /// Damages a file in a way that outlasts crashes. Nothing happens if it does not exist.
-    #[doc(hidden)]
     pub fn damage(&self, path: &str, damage: Damage) {
         let mut state = self.state.borrow_mut();
         if let Some(content) = state.tree.find(path).ok().and_then(|node| state.files.get_mut(&node)) {
@@ -204,7 +200,6 @@ impl MemoryDisk {
     }
 
     /// Whether the file or one of its sectors fails to be read.
-    #[doc(hidden)]
     pub fn is_unreadable(&self, path: &str) -> bool {
         let state = self.state.borrow();
         let content = state.tree.find(path).ok().and_then(|node| state.files.get(&node));
@@ -215,8 +210,14 @@ impl MemoryDisk {
         self.state.borrow().faults.counters.clone()
     }
 
+    /// Makes all completed writes durable, as a [`File::sync`] of every file would.
+    pub fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
+        let marks: Vec<_> =
+            self.state.borrow_mut().files.iter_mut().map(|(node, file)| (*node, file.sync_mark())).collect();
+        self.sync_marks(marks)
+    }
+
     /// The number of open handles.
-    #[doc(hidden)]
     pub fn open_files(&self) -> usize {
         self.state.borrow().handles.values().sum::<u32>() as usize
     }
@@ -479,12 +480,6 @@ impl Disk for MemoryDisk {
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let name = path.to_owned();
         self.run_operation(Operation::SyncDir, path, move |state| state.sync_dir(&name))
-    }
-
-    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
-        let marks: Vec<_> =
-            self.state.borrow_mut().files.iter_mut().map(|(node, file)| (*node, file.sync_mark())).collect();
-        self.sync_marks(marks)
     }
 
     fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {

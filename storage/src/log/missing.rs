@@ -1,7 +1,6 @@
 //! Detects segment files that were removed or shortened externally. A clean catalogue entry is trusted
 //! without disk access, and an open file survives being unlinked, so nothing else notices until a read fails.
 
-use std::io;
 use std::ops::Range;
 
 use super::activity::Activity;
@@ -24,7 +23,6 @@ impl Log {
     }
 
     /// Like [`Self::check_files`], but returns the base offsets and errors of all such segments.
-    #[doc(hidden)]
     pub async fn find_lost_files(&self) -> Result<Vec<(i64, Error)>, Error> {
         let (expected, swaps): (Vec<_>, _) = {
             let state = self.state.borrow();
@@ -59,22 +57,10 @@ impl Log {
         Ok(lost)
     }
 
-    /// Whether `error` means that the file of a current segment does not exist. A read that races with
-    /// retention or compaction also misses a file, but of a segment that has left the log.
-    pub fn has_lost_file(&self, error: &Error) -> bool {
-        let Error::Io { path, source } = error else { return false };
-        let state = self.state.borrow();
-        let is_named = |segment: &Segment| *path == self.path(segment.base_offset, SegmentFile::Log);
-        source.kind() == io::ErrorKind::NotFound
-            && !state.activities.has_any(&[Activity::Swap, Activity::Close])
-            && state.segments.iter().any(is_named)
-    }
-
     /// Recovery starts a log at its first file. This takes back the earlier segments of `known` that nothing
     /// has deleted, as if their files had vanished while the log was open, and returns their offsets. Call it
     /// right after opening. Records below `expired_offset` count as deleted, and so do those that `known` does not
     /// list if the log `is_compacted`.
-    #[doc(hidden)]
     pub async fn reinstate_missing_start(
         &self,
         known: &Entry,
