@@ -219,7 +219,6 @@ mod tests {
     use protocol::ids::Uuid;
     use protocol::records::batch::BatchHeader;
     use protocol::records::builder::BatchBuilder;
-    use storage::buffer::Piece;
     use storage::cache::TailCache;
     use storage::disk::memory::{Executor, MemoryDisk};
     use storage::log::{LogConfig, LogIdentity, Offsets, Pieces, Stamp};
