@@ -40,7 +40,7 @@ impl ApiKey {
     }
 
     /// First version with compact lengths and tagged fields; `None` if no version has them.
-    pub fn flexible_from(self) -> Option<i16> {
+    pub(crate) fn flexible_from(self) -> Option<i16> {
         self.row().flexible_from
     }
 

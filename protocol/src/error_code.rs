@@ -16,7 +16,7 @@ impl ErrorCode {
     }
 
     /// Kafka's name for the code, or `None` if Kafka 4.4 does not define it.
-    pub fn known_name(self) -> Option<&'static str> {
+    pub(crate) fn known_name(self) -> Option<&'static str> {
         self.known().map(|known| known.1)
     }
 

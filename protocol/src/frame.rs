@@ -127,7 +127,7 @@ pub fn decode_response_head(r: &mut Reader<'_>, key: ApiKey, version: i16) -> Re
     Ok(correlation_id)
 }
 
-pub fn encode_response_head(w: &mut Writer, key: ApiKey, version: i16, correlation_id: i32) {
+pub(crate) fn encode_response_head(w: &mut Writer, key: ApiKey, version: i16, correlation_id: i32) {
     w.i32(correlation_id);
     if key.response_header_version(version) >= 1 {
         w.no_tags();

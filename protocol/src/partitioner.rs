@@ -34,7 +34,7 @@ pub fn partition_of_coordinator(id: &str, partitions: i32) -> i32 {
 }
 
 /// `String.hashCode`, over UTF-16.
-pub fn java_hash(text: &str) -> i32 {
+pub(crate) fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
 }
 

@@ -93,7 +93,7 @@ impl Buffer {
     }
 
     /// Pads the filled part with zeros up to the next block boundary.
-    pub fn pad_to_block(&mut self) {
+    pub(crate) fn pad_to_block(&mut self) {
         let end = self.len.next_multiple_of(BLOCK_BYTES);
         let from = self.len;
         self.as_mut_capacity()[from..end].fill(0);

@@ -35,7 +35,7 @@ pub struct EpochStart {
 
 /// A line of `millstream-compacted`, which describes a segment written by compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CompactedSegment {
+pub(crate) struct CompactedSegment {
     pub base_offset: i64,
     /// Base offset of the next segment. This segment replaces all others between its base offset and this
     /// one.
@@ -122,7 +122,7 @@ pub fn print_epochs(entries: &[EpochStart]) -> Vec<u8> {
     print_checkpoint(entries.iter().map(|entry| format!("{} {}\n", entry.epoch, entry.start_offset)))
 }
 
-pub fn parse_compacted(bytes: &[u8]) -> Result<Vec<CompactedSegment>, Corruption> {
+pub(crate) fn parse_compacted(bytes: &[u8]) -> Result<Vec<CompactedSegment>, Corruption> {
     parse_checkpoint(bytes, |line| {
         let [base_offset, next_offset, bytes, max_timestamp, offset_of_max_timestamp, state] = words(line)?;
         let found = CompactedSegment {
@@ -141,7 +141,7 @@ pub fn parse_compacted(bytes: &[u8]) -> Result<Vec<CompactedSegment>, Corruption
     })
 }
 
-pub fn print_compacted(entries: &[CompactedSegment]) -> Vec<u8> {
+pub(crate) fn print_compacted(entries: &[CompactedSegment]) -> Vec<u8> {
     print_checkpoint(entries.iter().map(|entry| {
         let CompactedSegment { base_offset, next_offset, bytes, max_timestamp, .. } = entry;
         let state = if entry.is_pending { PENDING } else { IN_PLACE };
@@ -150,14 +150,14 @@ pub fn print_compacted(entries: &[CompactedSegment]) -> Vec<u8> {
     }))
 }
 
-pub fn parse_truncations(bytes: &[u8]) -> Result<Vec<Truncation>, Corruption> {
+pub(crate) fn parse_truncations(bytes: &[u8]) -> Result<Vec<Truncation>, Corruption> {
     parse_checkpoint(bytes, |line| {
         let [offset, end_offset] = words(line)?;
         Some(Truncation { offset: offset.parse().ok()?, end_offset: end_offset.parse().ok()? })
     })
 }
 
-pub fn print_truncations(entries: &[Truncation]) -> Vec<u8> {
+pub(crate) fn print_truncations(entries: &[Truncation]) -> Vec<u8> {
     print_checkpoint(entries.iter().map(|entry| format!("{} {}\n", entry.offset, entry.end_offset)))
 }
 

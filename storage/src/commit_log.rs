@@ -84,7 +84,7 @@ use crate::wait::Notifier;
 pub const MARKER: &str = "run-millstream-recover-first";
 
 /// The largest [`Limits::segment_write_bytes`].
-pub const SEGMENT_WRITE_BYTES_MAX: usize = WRITE_BYTES_MAX / 2;
+pub(crate) const SEGMENT_WRITE_BYTES_MAX: usize = WRITE_BYTES_MAX / 2;
 
 /// The number of concurrent segment writes. A group commit queues behind them in the device.
 const WRITES_IN_FLIGHT: usize = 4;

@@ -13,7 +13,7 @@ use crate::Error;
 use crate::disk::{BLOCK_BYTES, Class, Disk, Entry, LocalFuture, Mode, Sync};
 use crate::format::{PARTITION_METADATA, SegmentFile, segment_file_name};
 use crate::log::Log;
-pub use crate::segment::info::StableSegment;
+pub(crate) use crate::segment::info::StableSegment;
 use crate::segment::reader::read_charged;
 
 /// Awaited after each step with the number of bytes copied. An error aborts the copy.

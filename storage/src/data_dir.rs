@@ -132,7 +132,7 @@ pub async fn identify(
 }
 
 /// Reads `meta.properties`, if it exists.
-pub async fn read_identity(disk: &dyn Disk) -> Result<Option<MetaProperties>, Error> {
+pub(crate) async fn read_identity(disk: &dyn Disk) -> Result<Option<MetaProperties>, Error> {
     let path = format::META_PROPERTIES;
     let Some(bytes) = read_small_file(disk, path, META_PROPERTIES_BYTES_MAX).await? else { return Ok(None) };
     parse_meta_properties(&bytes).map(Some).map_err(|corruption| corruption.at(path))

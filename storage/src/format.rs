@@ -8,35 +8,35 @@ use std::fmt;
 use crate::Error;
 
 /// Kafka's files store segment positions as signed 32-bit integers, which limits the segment size.
-pub const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
+pub(crate) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 /// Digits of an offset in a file name.
 const OFFSET_DIGITS: usize = 20;
 
-pub const OFFSET_INDEX_ENTRY_BYTES: usize = 8;
-pub const TIME_INDEX_ENTRY_BYTES: usize = 12;
-pub const ABORTED_INDEX_ENTRY_BYTES: usize = 34;
+pub(crate) const OFFSET_INDEX_ENTRY_BYTES: usize = 8;
+pub(crate) const TIME_INDEX_ENTRY_BYTES: usize = 12;
+pub(crate) const ABORTED_INDEX_ENTRY_BYTES: usize = 34;
 pub const ABORTED_INDEX_VERSION: i16 = 0;
 
-pub const SNAPSHOT_VERSION: i16 = 1;
+pub(crate) const SNAPSHOT_VERSION: i16 = 1;
 /// Version, CRC and count.
-pub const SNAPSHOT_HEADER_BYTES: usize = 10;
-pub const SNAPSHOT_ENTRY_BYTES: usize = 46;
+pub(crate) const SNAPSHOT_HEADER_BYTES: usize = 10;
+pub(crate) const SNAPSHOT_ENTRY_BYTES: usize = 46;
 /// Size limit of a snapshot file, far above what the maximum number of producers needs.
 pub(crate) const SNAPSHOT_BYTES_MAX: usize = 64 << 20;
 
 /// The version of all `*-checkpoint` files.
-pub const CHECKPOINT_VERSION: u32 = 0;
-pub const PARTITION_METADATA_VERSION: u32 = 0;
-pub const META_PROPERTIES_VERSION: u32 = 1;
-pub const CLEAN_SHUTDOWN_VERSION: u32 = 0;
+pub(crate) const CHECKPOINT_VERSION: u32 = 0;
+pub(crate) const PARTITION_METADATA_VERSION: u32 = 0;
+pub(crate) const META_PROPERTIES_VERSION: u32 = 1;
+pub(crate) const CLEAN_SHUTDOWN_VERSION: u32 = 0;
 
-pub const CATALOGUE_MAGIC: [u8; 8] = *b"MSTRMCAT";
+pub(crate) const CATALOGUE_MAGIC: [u8; 8] = *b"MSTRMCAT";
 /// Raise this whenever an archived type in `catalogue` changes. Version 1 has the same types, but
 /// neither amendments nor omitted producers. It is still read, and written at a clean shutdown if possible.
-pub const CATALOGUE_VERSION: u32 = 2;
+pub(crate) const CATALOGUE_VERSION: u32 = 2;
 
 pub const COMMIT_LOG_MAGIC: [u8; 8] = *b"MSTRMCMT";
-pub const COMMIT_LOG_VERSION: u32 = 4;
+pub(crate) const COMMIT_LOG_VERSION: u32 = 4;
 
 /// This and the following files are in a partition directory.
 pub const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
@@ -52,7 +52,7 @@ pub const TRUNCATED: &str = "millstream-truncated";
 pub const LOG_START: &str = "millstream-log-start";
 /// Millstream only: the log may start before its first segment. The file holds only its version.
 pub const TIERED: &str = "millstream-tiered";
-pub const TIERED_VERSION: u32 = 0;
+pub(crate) const TIERED_VERSION: u32 = 0;
 /// Millstream only: the log may have acknowledged records that were not durable. The file is empty.
 pub const WRITE_CACHING: &str = "millstream-write-caching";
 /// Millstream only: offsets that are missing between segments are not damage. The file is empty.

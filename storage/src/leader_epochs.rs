@@ -56,7 +56,7 @@ impl LeaderEpochs {
     }
 
     /// Copies the entries of `other` that start in `[from, before)`.
-    pub fn extend_from(&mut self, other: &Self, from: i64, before: i64) {
+    pub(crate) fn extend_from(&mut self, other: &Self, from: i64, before: i64) {
         for entry in other.entries.iter().filter(|entry| (from..before).contains(&entry.start_offset)) {
             self.assign(entry.epoch, entry.start_offset);
         }

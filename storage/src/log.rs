@@ -250,7 +250,7 @@ impl Log {
     }
 
     /// The part of each segment that only compaction can still change, oldest first.
-    pub fn stable_segments(&self) -> Vec<StableSegment> {
+    pub(crate) fn stable_segments(&self) -> Vec<StableSegment> {
         let stable_segments = |segment: &Segment| StableSegment {
             base_offset: segment.base_offset,
             bytes: segment.written_bytes(),

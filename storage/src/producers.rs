@@ -19,7 +19,7 @@ use self::table::Table;
 pub const WINDOW: usize = 5;
 /// The maximum number of producers per partition. Beyond it, those idle for longest are evicted as if they
 /// had expired.
-pub const PRODUCERS_MAX: usize = 100_000;
+pub(crate) const PRODUCERS_MAX: usize = 100_000;
 
 /// How long a client may still retry a batch: five times the default `delivery.timeout.ms` of Kafka's.
 const RETRY_MS: i64 = 600_000;
@@ -43,7 +43,7 @@ pub struct Batch {
 
 impl Batch {
     /// The sequence number of the last record. Sequence numbers wrap around to 0.
-    pub fn last_sequence(&self) -> i32 {
+    pub(crate) fn last_sequence(&self) -> i32 {
         if self.has_sequence() { increment(self.base_sequence, self.last_offset_delta) } else { NO_SEQUENCE }
     }
 
@@ -249,7 +249,7 @@ impl Producers {
     }
 
     /// The last stable offset after `completed`, for the aborted transaction index.
-    pub fn last_stable_offset_after(&self, completed: &CompletedTransaction) -> i64 {
+    pub(crate) fn last_stable_offset_after(&self, completed: &CompletedTransaction) -> i64 {
         let others = self.open.iter().find(|(_, producer_id)| **producer_id != completed.producer_id);
         others.map_or(completed.last_offset.saturating_add(1), |(first_offset, _)| *first_offset)
     }
@@ -263,14 +263,14 @@ impl Producers {
     }
 
     /// Records that a producer wrote at `now_ms`.
-    pub fn record_write(&mut self, producer_id: i64, now_ms: i64) {
+    pub(crate) fn record_write(&mut self, producer_id: i64, now_ms: i64) {
         if let Some(producer) = self.entries.get_mut(producer_id) {
             producer.last_write_ms = now_ms;
         }
     }
 
     /// Restarts the idle time of all producers.
-    pub fn reset_idle_times(&mut self, now_ms: i64) {
+    pub(crate) fn reset_idle_times(&mut self, now_ms: i64) {
         self.entries.iter_mut().for_each(|(_, producer)| producer.last_write_ms = now_ms);
     }
 
@@ -282,7 +282,7 @@ impl Producers {
 
     /// After a truncation, copies from the `later` state what the log does not store: when each producer last
     /// wrote, and which markers are replicated.
-    pub fn inherit_from(&mut self, later: &Self) {
+    pub(crate) fn inherit_from(&mut self, later: &Self) {
         self.opened_ms = later.opened_ms;
         for (id, producer) in self.entries.iter_mut() {
             producer.last_write_ms = later.entries.get(id).map_or(-1, |later| later.last_write_ms);
@@ -367,7 +367,7 @@ impl Producers {
     }
 
     /// Inserts a producer's saved state. Saved state is treated as being below the high watermark.
-    pub fn restore(&mut self, producer_id: i64, producer: Producer) {
+    pub(crate) fn restore(&mut self, producer_id: i64, producer: Producer) {
         if let Some(first_offset) = producer.transaction_start {
             self.open.insert(first_offset, producer_id);
         }
@@ -375,7 +375,7 @@ impl Producers {
     }
 
     /// Undoes a producer's last append after a rollback. `before` is its state before that append.
-    pub fn roll_back(&mut self, producer_id: i64, before: Option<Producer>) {
+    pub(crate) fn roll_back(&mut self, producer_id: i64, before: Option<Producer>) {
         if let Some(now) = self.entries.remove(producer_id)
             && let Some(first_offset) = now.transaction_start
         {
@@ -440,7 +440,7 @@ impl Default for Producer {
 
 impl Producer {
     /// Builds a producer from saved state. Only the last five batches are kept.
-    pub fn saved(
+    pub(crate) fn saved(
         epoch: i16,
         coordinator_epoch: i32,
         last_timestamp: i64,

@@ -36,7 +36,7 @@ impl Failure {
         Self::Error { code: EXIT_USAGE, text: text.into(), hint: None }
     }
 
-    pub fn unreachable(text: impl Into<String>) -> Self {
+    pub(crate) fn unreachable(text: impl Into<String>) -> Self {
         Self::Error { code: EXIT_UNREACHABLE, text: text.into(), hint: None }
     }
 
@@ -49,7 +49,7 @@ impl Failure {
     }
 
     /// Converts an error from writing to standard output.
-    pub fn from_output_error(error: &io::Error) -> Self {
+    pub(crate) fn from_output_error(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Self::BrokenPipe,
             _ => Self::failed(format!("cannot write the output: {error}")),
@@ -75,7 +75,7 @@ impl Failure {
 }
 
 /// Reports the errors of independent operations. Prints all but the last, which is returned.
-pub fn report_all(failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
+pub(crate) fn report_all(failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
     let mut failures = failures.into_iter().map(Into::<Failure>::into);
     let Some(last) = failures.next_back() else { return Ok(()) };
     for failure in failures {

@@ -15,7 +15,7 @@ use signal_hook::flag;
 use crate::failure::Failure;
 
 /// How long a command waits before it checks for a signal again.
-pub const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// `timeout` and some supervisors send a signal twice in a row, which must count as one.
 const REPEAT_DELAY: Duration = Duration::from_millis(500);
 
@@ -60,7 +60,7 @@ impl Interrupt {
 }
 
 /// Waits until `file` has one of `events`, is closed or has failed. Returns false after `wait` or a signal.
-pub fn becomes_ready(file: &impl AsFd, events: PollFlags, wait: Duration) -> bool {
+pub(crate) fn becomes_ready(file: &impl AsFd, events: PollFlags, wait: Duration) -> bool {
     let wait = Timespec { tv_sec: wait.as_secs() as i64, tv_nsec: wait.subsec_nanos().into() };
     poll(&mut [PollFd::new(file, events)], Some(&wait)).is_ok_and(|ready| ready > 0)
 }

@@ -9,7 +9,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
 }
 
 /// Escapes control characters other than line feeds and tabs.
-pub fn printable_lines(text: &str) -> Cow<'_, str> {
+pub(crate) fn printable_lines(text: &str) -> Cow<'_, str> {
     escape(text, |character| is_control(character) && !matches!(character, '\n' | '\t'))
 }
 

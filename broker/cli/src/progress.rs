@@ -38,7 +38,7 @@ impl Progress {
     }
 
     /// Creates a bar that is never shown.
-    pub fn hidden() -> Self {
+    pub(crate) fn hidden() -> Self {
         Self { is_pending: false, ..Self::new(Unit::Bytes) }
     }
 

@@ -45,7 +45,7 @@ pub mod quotas;
 pub mod reassignments;
 mod registry;
 pub mod scrub;
-pub mod share_groups;
+pub(crate) mod share_groups;
 pub mod slow_requests;
 mod software;
 mod streams_groups;
@@ -137,7 +137,7 @@ impl Client {
     }
 
     /// Like [`Self::request`] in the highest version, but `is_cancelled` ends the wait and the connection.
-    pub fn request_unless<Q: Message, A: Message>(
+    pub(crate) fn request_unless<Q: Message, A: Message>(
         &mut self,
         target: Target,
         request: &Q,

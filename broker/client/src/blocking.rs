@@ -40,7 +40,7 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 const READ_BYTES: usize = 64 << 10;
 
 /// A connection to one broker. It re-authenticates before its SASL session expires.
-pub struct BlockingConnection {
+pub(crate) struct BlockingConnection {
     address: String,
     stream: BufReader<Stream>,
     /// The timeout of each read and write.
@@ -118,7 +118,7 @@ impl BlockingConnection {
 
     /// Sends a request in the highest version that both sides support, `version_max` at most. Requests may be
     /// pipelined.
-    pub fn send<Q: Message>(&mut self, request: &Q, version_max: i16) -> Result<Pending, ClientError> {
+    pub(crate) fn send<Q: Message>(&mut self, request: &Q, version_max: i16) -> Result<Pending, ClientError> {
         let version =
             self.connection.version(api_of::<Q>(), version_max).map_err(|error| self.failed(error))?;
         if self.connection.needs_reauthentication(|| self.now_ns()) {
@@ -131,7 +131,7 @@ impl BlockingConnection {
     }
 
     /// Waits for the response to the oldest request in flight.
-    pub fn receive<A: Message>(&mut self, pending: &Pending) -> Result<A, ClientError> {
+    pub(crate) fn receive<A: Message>(&mut self, pending: &Pending) -> Result<A, ClientError> {
         let response = self.read(pending).map_err(|error| self.explain_rejected_request(error))?;
         self.is_admitted = true;
         response.decode().map_err(|error| self.failed(error))

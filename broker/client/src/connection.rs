@@ -16,7 +16,8 @@ use protocol::primitives::Reader;
 mod handshake;
 mod software;
 
-pub use handshake::{Challenge, ChallengeResult, Handshake, Step, api_versions_request};
+pub(crate) use handshake::Step;
+pub use handshake::api_versions_request;
 pub use software::Software;
 
 /// The client software name in ApiVersions. Brokers advertise their private APIs only to this software.
@@ -49,7 +50,7 @@ pub struct Pending {
 
 /// How much of a response has been received.
 #[derive(Debug)]
-pub enum Received {
+pub(crate) enum Received {
     Complete(Response),
     /// At least this many more bytes are needed. The number comes from the server, so a driver allocates for
     /// only a part of it at a time.
@@ -129,13 +130,13 @@ impl Connection {
     }
 
     /// The buffer to which the driver appends the bytes that it receives.
-    pub fn read_buffer(&mut self) -> &mut BytesMut {
+    pub(crate) fn read_buffer(&mut self) -> &mut BytesMut {
         &mut self.read_buffer
     }
 
     /// Removes the response to `pending`, the oldest request in flight, from the read buffer if it is
     /// complete.
-    pub fn next_response(&mut self, pending: &Pending) -> Result<Received, ProtocolError> {
+    pub(crate) fn next_response(&mut self, pending: &Pending) -> Result<Received, ProtocolError> {
         let buffered = self.read_buffer.len();
         let Some(prefix) = self.read_buffer.first_chunk() else {
             return Ok(Received::Missing(LENGTH_BYTES - buffered));
@@ -151,7 +152,11 @@ impl Connection {
     }
 
     /// Like [`Self::next_response`], for a driver that reads frames itself. `frame` has no length prefix.
-    pub fn parse_response(&mut self, pending: &Pending, mut frame: Bytes) -> Result<Response, ProtocolError> {
+    pub(crate) fn parse_response(
+        &mut self,
+        pending: &Pending,
+        mut frame: Bytes,
+    ) -> Result<Response, ProtocolError> {
         self.in_flight = self.in_flight.saturating_sub(1);
         let Pending { api, version, correlation_id: expected } = *pending;
         let mut reader = Reader::new(&frame);
@@ -167,7 +172,7 @@ impl Connection {
 
     /// Whether the SASL session is about to expire. The driver then authenticates again or reconnects. This
     /// is false while requests are in flight, because their responses would arrive within the SASL exchange.
-    pub fn needs_reauthentication(&self, now_ns: impl FnOnce() -> u64) -> bool {
+    pub(crate) fn needs_reauthentication(&self, now_ns: impl FnOnce() -> u64) -> bool {
         self.in_flight == 0 && self.is_expiring(now_ns)
     }
 
@@ -183,7 +188,7 @@ impl Response {
     }
 
     /// Decodes the body into values that take at most `budget` bytes of memory.
-    pub fn decode_with_budget<A: Message>(&self, budget: usize) -> Result<A, ProtocolError> {
+    pub(crate) fn decode_with_budget<A: Message>(&self, budget: usize) -> Result<A, ProtocolError> {
         self.decode_from(Reader::with_budget(&self.body, budget))
     }
 

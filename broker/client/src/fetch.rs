@@ -96,7 +96,7 @@ pub struct Watch {
 impl Client {
     /// Starts to wait for records without blocking. Once [`Client::socket`] is readable, call
     /// [`Self::end_watch`].
-    pub fn watch(
+    pub(crate) fn watch(
         &mut self,
         position: FetchPosition<'_>,
         wait_ms: i32,

@@ -8,6 +8,5 @@ mod assignor;
 mod member;
 mod session;
 
-pub use assignor::PartitionCounts;
 pub use member::{Member, MemberSettings, Request, is_fenced};
 pub use session::{Assignment, GroupSession};

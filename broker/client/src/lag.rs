@@ -223,7 +223,7 @@ impl PartitionLag {
     }
 
     /// Consumers commit no offset for an empty partition.
-    pub fn is_unused(&self) -> bool {
+    pub(crate) fn is_unused(&self) -> bool {
         self.committed_offset.is_none() && self.end_offset.is_some() && self.start_offset == self.end_offset
     }
 }

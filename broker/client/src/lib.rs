@@ -21,7 +21,7 @@ use blocking::roster::Roster;
 use settings::ClientSettings;
 
 pub mod admin;
-pub mod blocking;
+mod blocking;
 pub mod connection;
 pub mod consumer;
 pub mod deserializer;

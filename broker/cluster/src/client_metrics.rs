@@ -16,7 +16,7 @@ use crate::groups::subscription::TopicPattern as Pattern;
 use crate::metadata::Overrides;
 
 /// The valid push intervals.
-pub const INTERVALS_MS: RangeInclusive<i32> = 100..=3_600_000;
+pub(crate) const INTERVALS_MS: RangeInclusive<i32> = 100..=3_600_000;
 /// A client without a subscription checks for one at this interval.
 const INTERVAL_MS_DEFAULT: i32 = 300_000;
 const ALL_METRICS: &str = "*";
@@ -83,7 +83,7 @@ impl Subscription {
 }
 
 /// The configured push interval, which may be outside [`INTERVALS_MS`].
-pub fn interval_ms(set: &Overrides) -> Result<i32, InvalidValue> {
+pub(crate) fn interval_ms(set: &Overrides) -> Result<i32, InvalidValue> {
     let interval_ms = value(set, INTERVAL_MS)?.as_i64().expect("interval.ms is an integer");
     Ok(i32::try_from(interval_ms).expect("interval.ms has type int"))
 }

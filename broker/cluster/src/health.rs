@@ -69,7 +69,7 @@ impl Cause {
         }
     }
 
-    pub fn from_code(code: i8) -> Option<Self> {
+    pub(crate) fn from_code(code: i8) -> Option<Self> {
         use Cause::*;
         [Silent, Unreachable, Slow, NoController, StalledReplica, SlowReplica]
             .into_iter()

@@ -49,7 +49,7 @@ pub struct Decision<Record, Reply> {
 
 impl<Record, Reply> Decision<Record, Reply> {
     /// A decision without records.
-    pub fn reply_only(reply: Reply) -> Self {
+    pub(crate) fn reply_only(reply: Reply) -> Self {
         Self { records: Vec::new(), reply }
     }
 

@@ -201,7 +201,7 @@ impl Quorum {
     }
 
     /// The address of the leader that this node is or follows.
-    pub fn leader_address(&self) -> Option<Address> {
+    pub(crate) fn leader_address(&self) -> Option<Address> {
         self.leadership().leader_id?;
         self.leader_endpoint(&self.settings.listener).map(voters::address)
     }

@@ -9,7 +9,8 @@ mod mutations;
 mod rate;
 mod token_bucket;
 
-pub use holder::{CONNECTION_CREATION_RATE, Holder, Limit, address_limit, are_set, find};
+pub(crate) use holder::CONNECTION_CREATION_RATE;
+pub use holder::{Holder, Limit, address_limit, are_set, find};
 pub use mutations::Mutations;
 pub use rate::Rate;
 pub use token_bucket::TokenBucket;

@@ -248,11 +248,6 @@ impl Leadership {
         self.epoch_start
     }
 
-    /// Whether the leader is the only replica.
-    pub fn is_alone(&self) -> bool {
-        self.followers.is_empty()
-    }
-
     /// Whether the ISR has at least min.insync.replicas members.
     pub fn has_min_isr(&self, limits: Limits) -> bool {
         self.isr.len() >= limits.isr_min.min(self.followers.len() + 1)

@@ -49,7 +49,7 @@ pub const HTTP: &str = "HTTP";
 
 /// `NAME://host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     pub name: String,
     pub host: String,
     pub port: u16,
@@ -380,7 +380,7 @@ impl HttpListener {
         Self { host: Ipv4Addr::LOCALHOST.to_string(), port }
     }
 
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         is_loopback(&self.host)
     }
 

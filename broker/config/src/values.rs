@@ -36,7 +36,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    pub fn layer(&self) -> u8 {
+    pub(crate) fn layer(&self) -> u8 {
         match self {
             Self::SingleNode | Self::Default(_) => 0,
             Self::Dev => 1,
@@ -149,7 +149,7 @@ impl Values {
     }
 
     /// Returns the configured values of Kafka's settings, as the static layer that topics inherit from.
-    pub fn statics(&self) -> Overrides {
+    pub(crate) fn statics(&self) -> Overrides {
         let kafka_settings = self.iter().filter(|(name, _)| broker_settings::find(name).is_some());
         kafka_settings.map(|(name, given)| (name, given.text.as_str())).collect()
     }

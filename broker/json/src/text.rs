@@ -31,6 +31,7 @@ pub struct Decoder {
 }
 
 /// Reads a file. [`InvalidText`] becomes the error's message.
+#[expect(clippy::disallowed_methods, reason = "its callers are commands, startup and helper threads")]
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(decode(&fs::read(path)?)?)
 }

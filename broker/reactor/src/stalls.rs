@@ -45,7 +45,7 @@ impl Work {
     pub(crate) const WAKEUP: Self = Self::Named("a wakeup");
 
     #[track_caller]
-    pub fn of_caller() -> Self {
+    pub(crate) fn of_caller() -> Self {
         Self::At(Location::caller())
     }
 }

@@ -101,7 +101,7 @@ impl Topology {
 
     /// Returns the CPU of each core: the configured one, or else a free one of `allowed`. Isolated CPUs come
     /// first, then idle physical cores, then performance cores. Cores share CPUs if none is left.
-    pub fn core_cpus(&self, configured: &[Option<usize>], allowed: &[usize]) -> Vec<usize> {
+    pub(crate) fn core_cpus(&self, configured: &[Option<usize>], allowed: &[usize]) -> Vec<usize> {
         let named: BTreeSet<usize> = configured.iter().flatten().copied().collect();
         let mut taken = named.clone();
         for _ in configured.iter().filter(|cpu| cpu.is_none()) {
@@ -121,7 +121,7 @@ impl Topology {
 
     /// Returns the CPUs for threads other than the cores, which share the cores' CPUs only if no other is
     /// allowed. They avoid the cores' SMT siblings too, unless that leaves too few.
-    pub fn helper_cpus(&self, cores: &[usize], allowed: &[usize]) -> Vec<usize> {
+    pub(crate) fn helper_cpus(&self, cores: &[usize], allowed: &[usize]) -> Vec<usize> {
         let free: Vec<usize> = allowed.iter().copied().filter(|id| !cores.contains(id)).collect();
         let mut spare = self.spare_cpus(cores, allowed);
         if spare.len() < helper_cpus_needed(cores.len()) {

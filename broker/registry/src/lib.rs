@@ -31,7 +31,7 @@ mod versions;
 
 pub use api::Decision;
 pub use change::Change;
-pub use limits::{BODY_BYTES_MAX, CACHE_BYTES_MAX, RECORD_BYTES_MAX};
+pub use limits::{BODY_BYTES_MAX, CACHE_BYTES_MAX};
 pub use parser::Identity;
 pub use permission::{Check, Environment, Operation, Permission};
 pub use record::Record;

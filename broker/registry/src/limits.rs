@@ -2,7 +2,7 @@
 
 pub const BODY_BYTES_MAX: usize = 4 << 20;
 /// The key and the value of one record.
-pub const RECORD_BYTES_MAX: usize = 4 << 20;
+pub(crate) const RECORD_BYTES_MAX: usize = 4 << 20;
 /// All records of one decision, which are written as one batch.
 pub(crate) const DECISION_BYTES_MAX: usize = 7 << 20;
 pub(crate) const TARGET_BYTES_MAX: usize = 16 << 10;

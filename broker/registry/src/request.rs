@@ -114,7 +114,7 @@ impl Request {
     }
 
     /// Whether this gets the schema for an id or GUID, which never changes.
-    pub fn is_immutable_read(&self) -> bool {
+    pub(crate) fn is_immutable_read(&self) -> bool {
         matches!(self.route, Route::Id(_, IdRoute::Schema | IdRoute::Text)) && !self.query.flag("fetchMaxId")
     }
 

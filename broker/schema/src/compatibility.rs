@@ -9,7 +9,7 @@ pub enum Direction {
 
 impl Direction {
     /// What descriptions call the reader's schema and the writer's.
-    pub fn labels(self) -> (&'static str, &'static str) {
+    pub(crate) fn labels(self) -> (&'static str, &'static str) {
         match self {
             Self::Backward => ("new", "old"),
             Self::Forward => ("old", "new"),

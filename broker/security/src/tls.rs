@@ -17,7 +17,7 @@ pub mod stores;
 mod subject;
 mod trust;
 
-pub use subject::subject;
+pub(crate) use subject::subject;
 
 #[cfg(test)]
 mod tests;

@@ -35,7 +35,7 @@ pub fn find(name: &str) -> Option<&'static GroupSetting> {
 
 impl<'a> Layers<'a> {
     /// As [`Layers::resolve`], for a group config.
-    pub fn resolve_group(&self, group: &GroupSetting) -> (Option<Cow<'a, str>>, Source) {
+    pub(crate) fn resolve_group(&self, group: &GroupSetting) -> (Option<Cow<'a, str>>, Source) {
         self.look_up(&group.setting, group.synonyms)
     }
 

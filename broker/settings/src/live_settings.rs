@@ -24,7 +24,7 @@ const fn live(
     Setting { name, kind, default: Text(default), valid, importance: Medium, standing: Honoured, doc }
 }
 
-pub const DEDUPE_BUFFER_SIZE: &str = "log.cleaner.dedupe.buffer.size";
+pub(crate) const DEDUPE_BUFFER_SIZE: &str = "log.cleaner.dedupe.buffer.size";
 pub const ASSIGNMENT_INTERVAL_MS: &str = "group.consumer.assignment.interval.ms";
 const SHARE_ASSIGNMENT_INTERVAL_MS: &str = "group.share.assignment.interval.ms";
 const STREAMS_ASSIGNMENT_INTERVAL_MS: &str = "group.streams.assignment.interval.ms";
@@ -33,7 +33,7 @@ pub const DEAD_LETTER_AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.to
 
 /// The broker's own dynamic settings.
 #[rustfmt::skip]
-pub const LIVE_SETTINGS: &[Setting] = &[
+pub(crate) const LIVE_SETTINGS: &[Setting] = &[
     live("log.cleaner.backoff.ms", Long, "15000", AtLeast(0),
         "How long the log cleaner sleeps when there is nothing to compact."),
     live(DEDUPE_BUFFER_SIZE, Long, "134217728", Any,

@@ -5,7 +5,7 @@ use crate::setting::{InvalidValue, Value};
 use crate::topic_settings;
 
 /// The broker setting without which no topic can be tiered.
-pub const SYSTEM_ENABLE: &str = "remote.log.storage.system.enable";
+pub(crate) const SYSTEM_ENABLE: &str = "remote.log.storage.system.enable";
 pub const TOPIC_ENABLE: &str = "remote.storage.enable";
 const COPY_DISABLE: &str = "remote.log.copy.disable";
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";

@@ -51,7 +51,7 @@ pub fn find(name: &str) -> Option<&'static TopicSetting> {
 
 /// Finds the dynamic broker setting of this name that changes the default of a topic config. Only configs
 /// that take effect are found. Kafka: only the first synonym is dynamic.
-pub fn dynamic_default(name: &str) -> Option<Setting> {
+pub(crate) fn dynamic_default(name: &str) -> Option<Setting> {
     let of_that_name = |topic: &TopicSetting| topic.synonyms.first().is_some_and(|one| one.name == name);
     let topic = TOPIC_SETTINGS.iter().find(|topic| of_that_name(topic))?;
     let synonym = topic.synonyms.iter().find(|one| one.name == name)?;
@@ -322,7 +322,7 @@ pub const VALUE_VALIDATION: ValidationSettings = ValidationSettings {
     ),
 };
 
-pub const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+pub(crate) const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 pub const RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
 pub const TOPIC_RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
 

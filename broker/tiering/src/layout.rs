@@ -23,7 +23,7 @@ pub use manifest::Manifest;
 
 const MANIFEST_BYTES_MAX: u64 = 16 << 20;
 /// The default indexes of a segment take up to 20 MiB, and a million producers add 44 MiB.
-pub const INDEXES_BYTES_MAX: u64 = 512 << 20;
+pub(crate) const INDEXES_BYTES_MAX: u64 = 512 << 20;
 
 /// The two objects that describe a segment. Encoding and decoding compute checksums over megabytes, so they
 /// are separate from the transfers and can run on another thread.
@@ -86,7 +86,7 @@ impl IndexObjects {
 }
 
 /// Downloads and verifies a segment's indexes. A compressed or encrypted one is [`ErrorKind::Unsupported`].
-pub async fn fetch_indexes(
+pub(crate) async fn fetch_indexes(
     store: &dyn Store,
     partition: &RemotePartition,
     segment: &RemoteSegment,

@@ -49,7 +49,7 @@ pub struct RemoteSegment {
 }
 
 impl RemoteSegment {
-    pub fn last_epoch(&self) -> i32 {
+    pub(crate) fn last_epoch(&self) -> i32 {
         self.epochs.last().map_or(0, |it| it.epoch)
     }
 }

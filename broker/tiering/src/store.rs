@@ -86,7 +86,7 @@ pub enum ErrorKind {
 }
 
 /// Lists all pages. Any of them may be empty, as where a versioned bucket has many delete markers.
-pub async fn list_all(
+pub(crate) async fn list_all(
     store: &dyn Store,
     prefix: &str,
     mut visit: impl FnMut(Object),

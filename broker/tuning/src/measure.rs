@@ -93,7 +93,7 @@ impl Throughput {
     }
 
     /// Combines one or more measurements of the same size.
-    pub fn of_rounds(mut rounds: Vec<Self>) -> Self {
+    pub(crate) fn of_rounds(mut rounds: Vec<Self>) -> Self {
         rounds.sort_by_key(|round| round.bytes_per_second);
         Self { bytes_per_second: rounds[rounds.len() / 2].bytes_per_second, ..rounds[rounds.len() - 1] }
     }
@@ -131,12 +131,12 @@ impl DiskProbe {
     }
 
     /// Whether writes bypass the page cache, as the broker's do where the filesystem supports it.
-    pub fn is_direct(&self) -> bool {
+    pub(crate) fn is_direct(&self) -> bool {
         self.is_direct
     }
 
     /// Measures a durable write of one block over existing data, which is what a small group commit does.
-    pub fn fsync_latency(&self, budget: &Budget<'_>) -> io::Result<Latency> {
+    pub(crate) fn fsync_latency(&self, budget: &Budget<'_>) -> io::Result<Latency> {
         let blocks = FSYNC_REGION_BYTES.min(self.bytes_max) / BLOCK_BYTES;
         self.write(Buffer::new(blocks * BLOCK_BYTES).bytes(), 0, ReadWriteFlags::DSYNC)?;
         let block = Buffer::new(BLOCK_BYTES);
@@ -146,7 +146,7 @@ impl DiskProbe {
 
     /// Measures sequential writes with an fsync every 4 MiB, as a segment is written. `write_bytes` must be a
     /// multiple of 4096, and at most the size of the file.
-    pub fn write_throughput(&self, write_bytes: u64, budget: &Budget<'_>) -> io::Result<Throughput> {
+    pub(crate) fn write_throughput(&self, write_bytes: u64, budget: &Budget<'_>) -> io::Result<Throughput> {
         assert!(write_bytes.is_multiple_of(BLOCK_BYTES) && (1..=self.bytes_max).contains(&write_bytes));
         let (buffer, slots) = (Buffer::new(write_bytes), self.bytes_max / write_bytes);
         let write = |index: u64| {
@@ -182,7 +182,7 @@ impl Drop for DiskProbe {
 
 /// Measures the time from a message to a sleeping thread until that thread runs. `cpus` pins the sender and
 /// the receiver, where this process may use those CPUs.
-pub fn wakeup_latency(cpus: Option<[usize; 2]>, budget: &Budget<'_>) -> io::Result<Latency> {
+pub(crate) fn wakeup_latency(cpus: Option<[usize; 2]>, budget: &Budget<'_>) -> io::Result<Latency> {
     let (requests, sender_inbox) = mpsc::channel::<()>();
     let (wakeups, receiver_inbox) = mpsc::channel::<Instant>();
     let (results, delays) = mpsc::channel();
@@ -220,7 +220,7 @@ pub fn format_duration(duration: Duration) -> String {
 }
 
 /// Formats with a binary unit, such as `256 KiB` or `7.8 GiB`.
-pub fn format_bytes(bytes: u64) -> String {
+pub(crate) fn format_bytes(bytes: u64) -> String {
     let power = (bytes.max(1).ilog2() / 10).min(4);
     let (scale, unit) = (1_u64 << (10 * power), ["B", "KiB", "MiB", "GiB", "TiB"][power as usize]);
     let value = bytes as f64 / scale as f64;

@@ -13,9 +13,12 @@ mod root;
 mod tests;
 
 pub use block::{Disk, Mount};
-pub use cpus::{IdleState, Processors};
-pub use devices::{Coalescing, NetworkCard};
-pub use kernel::{FAST_CLOCKS, Kernel, Memory, Platform};
+pub(crate) use cpus::Processors;
+#[cfg(test)]
+pub(crate) use devices::Coalescing;
+pub(crate) use devices::NetworkCard;
+pub(crate) use kernel::Platform;
+pub use kernel::{FAST_CLOCKS, Kernel, Memory};
 pub use process::{Cgroup, Limit, Process, UNLIMITED};
 pub use reactor::topology::{Cpu, Irq, Topology, format_cpu_list, name_cpus, parse_cpu_list};
 pub use root::{Choice, System};

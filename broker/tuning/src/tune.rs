@@ -14,7 +14,7 @@ pub mod machine;
 pub mod measurements;
 pub mod plan;
 pub mod recommendation;
-pub mod tunable;
+pub(crate) mod tunable;
 pub mod tuner;
 mod undo_record;
 

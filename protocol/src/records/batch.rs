@@ -347,7 +347,7 @@ pub fn stamp(batch: &mut [u8], base_offset: i64, leader_epoch: i32, log_append_t
 }
 
 /// Corrects the max timestamp if the producer set it wrongly. Returns whether the batch changed.
-pub fn set_max_timestamp(batch: &mut [u8], max_timestamp: i64) -> bool {
+pub(crate) fn set_max_timestamp(batch: &mut [u8], max_timestamp: i64) -> bool {
     let log_append_time = view(batch).has_log_append_time();
     set_times(batch, log_append_time, max_timestamp)
 }

@@ -52,7 +52,7 @@ impl BatchBuilder {
 
     /// Sets the compression level (`compression.*.level`).
     #[must_use]
-    pub fn with_level(mut self, level: Option<i32>) -> Self {
+    pub(crate) fn with_level(mut self, level: Option<i32>) -> Self {
         self.level = level;
         self
     }

@@ -12,7 +12,7 @@ pub use writer::Writer;
 use std::fmt;
 
 /// The maximum length of a string on the wire, in either encoding.
-pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
+pub(crate) const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Why a message cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

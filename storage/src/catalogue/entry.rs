@@ -131,7 +131,7 @@ impl Entry {
         }
     }
 
-    pub fn set_epochs(&mut self, epochs: &[EpochStart]) {
+    pub(crate) fn set_epochs(&mut self, epochs: &[EpochStart]) {
         let saved = |epoch: &EpochStart| Epoch { epoch: epoch.epoch, start_offset: epoch.start_offset };
         self.epochs = epochs.iter().map(saved).collect();
     }
@@ -140,7 +140,7 @@ impl Entry {
         self.epochs.iter().map(|saved| EpochStart { epoch: saved.epoch, start_offset: saved.start_offset })
     }
 
-    pub fn set_producers(&mut self, producers: &Producers) {
+    pub(crate) fn set_producers(&mut self, producers: &Producers) {
         self.producers = producers.iter().map(|(id, producer)| ProducerState::of(id, producer)).collect();
     }
 

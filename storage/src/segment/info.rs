@@ -14,7 +14,7 @@ pub struct SegmentInfo {
 
 /// The part of a segment that only compaction can still change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StableSegment {
+pub(crate) struct StableSegment {
     pub base_offset: i64,
     /// Size of the durable content.
     pub bytes: u32,

@@ -39,7 +39,7 @@ impl OffsetIndex {
     }
 
     /// Whether the segment has to roll before the next entry.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.0.free_slots() == 0
     }
 
@@ -79,11 +79,6 @@ impl OffsetIndex {
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    /// Frees spare capacity when the segment is sealed.
-    pub fn shrink(&mut self) {
-        self.0.shrink();
     }
 }
 

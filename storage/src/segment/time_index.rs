@@ -47,7 +47,7 @@ impl TimeIndex {
     }
 
     /// Whether the segment has to roll before the next entry. One slot is reserved for the final entry.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.0.free_slots() <= 1
     }
 

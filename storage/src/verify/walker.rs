@@ -35,7 +35,7 @@ pub struct Damage {
 
 impl Damage {
     /// Whether offsets are missing after the segment's last byte.
-    pub fn is_hole(&self) -> bool {
+    pub(crate) fn is_hole(&self) -> bool {
         self.positions.is_empty()
     }
 }

@@ -354,7 +354,7 @@ impl Client {
     }
 
     /// Deletes committed offsets. The group must not be subscribed to their topics.
-    pub fn delete_offsets(
+    pub(crate) fn delete_offsets(
         &mut self,
         group: &str,
         offsets: &CommittedOffsets,

@@ -100,7 +100,7 @@ impl Topic {
 
     /// Returns the highest API version that can address this topic. Versions from `ids_from` on require a
     /// topic ID.
-    pub fn version_max(&self, ids_from: i16) -> i16 {
+    pub(crate) fn version_max(&self, ids_from: i16) -> i16 {
         if self.id.is_zero() { ids_from - 1 } else { i16::MAX }
     }
 }

@@ -55,7 +55,10 @@ const FENCE_TIMEOUT_MS: i32 = 60_000;
 
 impl Client {
     /// Lists the transactional IDs of all coordinators, sorted by name and optionally filtered by state.
-    pub fn transactional_ids(&mut self, state: Option<&str>) -> Result<Vec<TransactionListing>, ClientError> {
+    pub(crate) fn transactional_ids(
+        &mut self,
+        state: Option<&str>,
+    ) -> Result<Vec<TransactionListing>, ClientError> {
         // Refresh the list of brokers.
         self.topics()?;
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
@@ -89,7 +92,7 @@ impl Client {
     /// Like [`Client::transactional_ids`], but fails if the list could be incomplete. ListTransactions
     /// silently omits the IDs of partitions without a coordinator, and IDs that the caller is not authorized
     /// to describe.
-    pub fn all_transactional_ids(&mut self) -> Result<Vec<TransactionListing>, ClientError> {
+    pub(crate) fn all_transactional_ids(&mut self) -> Result<Vec<TransactionListing>, ClientError> {
         let before = self.check_coordinators()?;
         let ids = self.transactional_ids(None)?;
         if self.check_coordinators()? != before {
@@ -100,7 +103,7 @@ impl Client {
     }
 
     /// Returns the transaction state topic, or `None` if no transaction was ever started.
-    pub fn transactions_topic(&mut self) -> Result<Option<Topic>, ClientError> {
+    pub(crate) fn transactions_topic(&mut self) -> Result<Option<Topic>, ClientError> {
         match self.topic(TRANSACTIONS_TOPIC, super::IfMissing::Fail) {
             Err(ClientError::NoSuchTopic(_)) => Ok(None),
             found => found.map(Some),
@@ -202,7 +205,7 @@ impl Client {
     }
 
     /// Returns the open transactions in those partitions of a topic that have a leader.
-    pub fn open_transactions(&mut self, topic: &Topic) -> Result<Vec<OpenTransaction>, ClientError> {
+    pub(crate) fn open_transactions(&mut self, topic: &Topic) -> Result<Vec<OpenTransaction>, ClientError> {
         let mut open = Vec::new();
         for (leader, indexes) in topic.by_leader(&topic.indexes()).0 {
             let mut producers = self.producers(leader, &topic.name, indexes)?;

@@ -15,7 +15,7 @@ use super::{Connection, Pending, ProtocolError, Response, Software};
 
 /// What the driver must do next to complete a handshake.
 #[must_use = "the handshake is complete only after `Step::Done`"]
-pub enum Step {
+pub(crate) enum Step {
     /// Write `frame`, read the response to `pending`, and call [`Connection::on_response`].
     Send {
         frame: Bytes,
@@ -28,7 +28,7 @@ pub enum Step {
 }
 
 /// A handshake that waits for a response.
-pub struct Handshake(Awaited);
+pub(crate) struct Handshake(Awaited);
 
 enum Awaited {
     ApiVersions,
@@ -42,13 +42,13 @@ struct SaslExchange {
 }
 
 /// A SASL message from the server that has not been evaluated yet.
-pub struct Challenge {
+pub(crate) struct Challenge {
     exchange: SaslExchange,
     response: SaslAuthenticateResponse,
 }
 
 /// The result of [`Challenge::evaluate`].
-pub struct ChallengeResult {
+pub(crate) struct ChallengeResult {
     exchange: SaslExchange,
     /// `None` if the exchange is complete.
     next_message: Result<Option<Vec<u8>>, String>,
@@ -64,12 +64,12 @@ const REAUTHENTICATE_NS_PER_LIFETIME_MS: u64 = 850_000;
 
 impl Connection {
     /// Starts the negotiation of API versions.
-    pub fn negotiate(&mut self) -> Result<Step, ProtocolError> {
+    pub(crate) fn negotiate(&mut self) -> Result<Step, ProtocolError> {
         self.send(&api_versions_request(), API_VERSIONS_VERSION, Awaited::ApiVersions)
     }
 
     /// Starts SASL authentication or re-authentication. `nonce` must be printable and unpredictable.
-    pub fn authenticate(
+    pub(crate) fn authenticate(
         &mut self,
         credentials: &ClientCredentials,
         nonce: String,
@@ -82,7 +82,11 @@ impl Connection {
     }
 
     /// Continues a handshake after [`Step::Send`].
-    pub fn on_response(&mut self, handshake: Handshake, response: &Response) -> Result<Step, ProtocolError> {
+    pub(crate) fn on_response(
+        &mut self,
+        handshake: Handshake,
+        response: &Response,
+    ) -> Result<Step, ProtocolError> {
         match handshake.0 {
             Awaited::ApiVersions => self.on_api_versions(response),
             Awaited::SaslHandshake { exchange, initial_message } => {
@@ -111,7 +115,11 @@ impl Connection {
     }
 
     /// Continues a handshake after [`Step::Evaluate`]. `now_ns` is the time on the driver's monotonic clock.
-    pub fn on_evaluated(&mut self, result: ChallengeResult, now_ns: u64) -> Result<Step, ProtocolError> {
+    pub(crate) fn on_evaluated(
+        &mut self,
+        result: ChallengeResult,
+        now_ns: u64,
+    ) -> Result<Step, ProtocolError> {
         if let Some(message) = result.next_message.map_err(ProtocolError::InvalidChallenge)? {
             return self.send_sasl_message(result.exchange, message);
         }
@@ -158,7 +166,7 @@ impl Connection {
 impl Challenge {
     /// Computes the client's next message. SCRAM's password hashing is deliberately slow, so a core must run
     /// this on a helper thread.
-    pub fn evaluate(self) -> ChallengeResult {
+    pub(crate) fn evaluate(self) -> ChallengeResult {
         let Self { mut exchange, response } = self;
         let next_message = exchange.client.step(&response.auth_bytes);
         ChallengeResult { exchange, next_message, session_lifetime_ms: response.session_lifetime_ms }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::admin::groups::PartitionsByTopic;
 
 /// The number of partitions of each topic that exists.
-pub type PartitionCounts = BTreeMap<String, i32>;
+pub(crate) type PartitionCounts = BTreeMap<String, i32>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Assignor {

@@ -136,7 +136,7 @@ impl Member {
     }
 
     /// Returns the request that is due. During a rebalance there always is one.
-    pub fn next_request(&mut self, now_ms: u64) -> Option<Request> {
+    pub(crate) fn next_request(&mut self, now_ms: u64) -> Option<Request> {
         let (group_id, member_id) = (&self.settings.group, &self.id);
         match &self.state {
             State::Joining => Some(Request::Join(self.join_request())),
@@ -165,7 +165,7 @@ impl Member {
 
     /// Returns the heartbeat that is due from a member that must join again, but does so later. It keeps the
     /// member in the group for as long as the rebalance waits.
-    pub fn next_waiting_heartbeat(&mut self, now_ms: u64) -> Option<HeartbeatRequest> {
+    pub(crate) fn next_waiting_heartbeat(&mut self, now_ms: u64) -> Option<HeartbeatRequest> {
         let is_due = self.generation != NO_GENERATION && now_ms >= self.heartbeat_at_ms;
         is_due.then(|| {
             self.heartbeat_at_ms = now_ms + self.heartbeat_interval_ms();
@@ -173,7 +173,7 @@ impl Member {
         })
     }
 
-    pub fn on_join(&mut self, response: JoinGroupResponse) -> Result<(), ClientError> {
+    pub(crate) fn on_join(&mut self, response: JoinGroupResponse) -> Result<(), ClientError> {
         if ErrorCode(response.error_code) == ErrorCode::MEMBER_ID_REQUIRED {
             self.id = response.member_id;
             return Ok(());
@@ -193,7 +193,7 @@ impl Member {
         Ok(())
     }
 
-    pub fn on_metadata(&mut self, counts: PartitionCounts) {
+    pub(crate) fn on_metadata(&mut self, counts: PartitionCounts) {
         let Some(leadership) = &mut self.leadership else { return };
         if matches!(self.state, State::Assigning) {
             leadership.counts = counts;
@@ -203,7 +203,7 @@ impl Member {
         }
     }
 
-    pub fn on_sync(&mut self, response: &SyncGroupResponse, now_ms: u64) -> Result<(), ClientError> {
+    pub(crate) fn on_sync(&mut self, response: &SyncGroupResponse, now_ms: u64) -> Result<(), ClientError> {
         if !self.accepts(response.error_code, "join")? {
             return Ok(());
         }
@@ -226,7 +226,11 @@ impl Member {
         Ok(())
     }
 
-    pub fn on_heartbeat(&mut self, response: &HeartbeatResponse, now_ms: u64) -> Result<(), ClientError> {
+    pub(crate) fn on_heartbeat(
+        &mut self,
+        response: &HeartbeatResponse,
+        now_ms: u64,
+    ) -> Result<(), ClientError> {
         if self.accepts(response.error_code, "stay in")? {
             self.expires_at_ms = now_ms + self.session_timeout_ms();
         }
@@ -234,13 +238,16 @@ impl Member {
     }
 
     /// Handles a retriable failure of a request. Once the session has expired, others own the partitions.
-    pub fn on_failure(&mut self, now_ms: u64) {
+    pub(crate) fn on_failure(&mut self, now_ms: u64) {
         if self.assignment().is_none() || now_ms >= self.expires_at_ms {
             self.state = State::Joining;
         }
     }
 
-    pub fn commit_request(&self, offsets: &CommittedOffsets) -> Result<OffsetCommitRequest, ClientError> {
+    pub(crate) fn commit_request(
+        &self,
+        offsets: &CommittedOffsets,
+    ) -> Result<OffsetCommitRequest, ClientError> {
         // The coordinator would take a commit without a generation for an administrator's.
         if self.generation == NO_GENERATION {
             return Err(self.rejection(ErrorCode::UNKNOWN_MEMBER_ID, "commit the offsets of"));
@@ -266,7 +273,7 @@ impl Member {
     }
 
     /// Fails unless all offsets were committed, apart from those of deleted topics.
-    pub fn on_commit(&mut self, response: &OffsetCommitResponse) -> Result<(), ClientError> {
+    pub(crate) fn on_commit(&mut self, response: &OffsetCommitResponse) -> Result<(), ClientError> {
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let (code, action) = (ErrorCode(partition.error_code), "commit the offsets of");
             if code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION && !self.accepts(code.0, action)? {
@@ -277,7 +284,7 @@ impl Member {
     }
 
     /// Returns a request for version 2 at most, or `None` if the coordinator does not know this member.
-    pub fn leave_request(&self) -> Option<LeaveGroupRequest> {
+    pub(crate) fn leave_request(&self) -> Option<LeaveGroupRequest> {
         (!self.id.is_empty()).then(|| LeaveGroupRequest {
             group_id: self.settings.group.clone(),
             member_id: self.id.clone(),

@@ -14,7 +14,7 @@ const PRODUCE_IDS_FROM: i16 = 13;
 
 impl Client {
     /// Requests a producer ID and epoch.
-    pub fn init_producer_id(&mut self) -> Result<(i64, i16), ClientError> {
+    pub(crate) fn init_producer_id(&mut self) -> Result<(i64, i16), ClientError> {
         let request = InitProducerIdRequest {
             transactional_id: None,
             transaction_timeout_ms: i32::MAX,

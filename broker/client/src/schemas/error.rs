@@ -23,12 +23,7 @@ pub enum RegistryError {
 
 impl RegistryError {
     pub const SUBJECT_NOT_FOUND: i32 = 40401;
-    pub const VERSION_NOT_FOUND: i32 = 40402;
-    pub const SCHEMA_NOT_FOUND: i32 = 40403;
-    pub const SUBJECT_SOFT_DELETED: i32 = 40404;
-    pub const VERSION_SOFT_DELETED: i32 = 40406;
     pub const INCOMPATIBLE: i32 = 40901;
-    pub const INVALID_SCHEMA: i32 = 42201;
 
     /// The registry's `error_code`.
     pub fn code(&self) -> Option<i32> {

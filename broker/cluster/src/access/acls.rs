@@ -72,7 +72,7 @@ impl Acls {
     }
 
     /// Whether an ACL with the same content exists, under any id.
-    pub fn contains_equivalent(&self, record: &AccessControlEntryRecord) -> bool {
+    pub(crate) fn contains_equivalent(&self, record: &AccessControlEntryRecord) -> bool {
         let Some(ParsedAcl { principal, pattern, host: Some(host), rule }) = ParsedAcl::of(record) else {
             // ACLs that can never match are rare and not indexed, so scan for them.
             return self.iter().any(|it| AccessControlEntryRecord { id: record.id, ..it.clone() } == *record);

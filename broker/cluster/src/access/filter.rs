@@ -12,12 +12,8 @@ use super::codes::{ANY, MATCH, Operation, PatternType, PermissionType, ResourceT
 pub struct AclFilter(DeleteAclsFilter);
 
 impl AclFilter {
-    pub fn is_known(&self) -> bool {
-        self.has_known_pattern() && self.has_known_entry()
-    }
-
     /// Kafka validates the resource pattern separately from the entry.
-    pub fn has_known_pattern(&self) -> bool {
+    pub(crate) fn has_known_pattern(&self) -> bool {
         let is_pattern = matches!(self.0.pattern_type_filter, ANY | MATCH)
             || PatternType::from_code(self.0.pattern_type_filter).is_some();
         is_pattern
@@ -25,7 +21,7 @@ impl AclFilter {
                 || ResourceType::from_code(self.0.resource_type_filter).is_some())
     }
 
-    pub fn has_known_entry(&self) -> bool {
+    pub(crate) fn has_known_entry(&self) -> bool {
         (self.0.operation == ANY || Operation::from_code(self.0.operation).is_some())
             && (self.0.permission_type == ANY || PermissionType::from_code(self.0.permission_type).is_some())
     }

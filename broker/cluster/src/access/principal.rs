@@ -29,12 +29,12 @@ impl Principal {
     }
 
     /// Whether this is `User:*`, which matches every principal in an ACL.
-    pub fn is_wildcard(&self) -> bool {
+    pub(crate) fn is_wildcard(&self) -> bool {
         &*self.kind == USER && &*self.name == "*"
     }
 
     /// Whether the type is `User` rather than one defined by a plug-in.
-    pub fn is_user(&self) -> bool {
+    pub(crate) fn is_user(&self) -> bool {
         *self.kind == *USER
     }
 

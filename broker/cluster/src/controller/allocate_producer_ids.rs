@@ -20,7 +20,7 @@ pub struct AllocateProducerIds {
 }
 
 impl Controller {
-    pub fn allocate_producer_ids(
+    pub(crate) fn allocate_producer_ids(
         &self,
         command: &AllocateProducerIds,
     ) -> Decision<MetadataRecord, Result<Range<i64>, ApiError>> {

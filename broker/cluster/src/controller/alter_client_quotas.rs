@@ -28,7 +28,7 @@ const USER_AND_CLIENT_KEYS: &[Key] = &[
 const IP_KEYS: &[Key] = &[(CONNECTION_CREATION_RATE, Some(i32::MAX as f64))];
 
 impl Controller {
-    pub fn alter_client_quotas(
+    pub(crate) fn alter_client_quotas(
         &self,
         request: &AlterClientQuotasRequest,
     ) -> Decision<MetadataRecord, AlterClientQuotasResponse> {

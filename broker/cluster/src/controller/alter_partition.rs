@@ -18,7 +18,7 @@ use crate::metadata::{MetadataRecord, Partition, Topic};
 const ANY_EPOCH: i64 = -1;
 
 impl Controller {
-    pub fn alter_partition(
+    pub(crate) fn alter_partition(
         &self,
         request: &AlterPartitionRequest,
     ) -> Decision<MetadataRecord, AlterPartitionResponse> {

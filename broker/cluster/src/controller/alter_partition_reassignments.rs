@@ -32,7 +32,7 @@ struct Reassigner<'a> {
 }
 
 impl Controller {
-    pub fn alter_partition_reassignments(
+    pub(crate) fn alter_partition_reassignments(
         &self,
         request: &AlterPartitionReassignmentsRequest,
     ) -> Decision<MetadataRecord, AlterPartitionReassignmentsResponse> {

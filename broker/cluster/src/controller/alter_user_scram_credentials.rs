@@ -26,7 +26,7 @@ const ITERATIONS_MIN: i32 = 4096;
 const ITERATIONS_MAX: i32 = 16_384;
 
 impl Controller {
-    pub fn alter_user_scram_credentials(
+    pub(crate) fn alter_user_scram_credentials(
         &self,
         request: &AlterUserScramCredentialsRequest,
     ) -> Decision<MetadataRecord, AlterUserScramCredentialsResponse> {

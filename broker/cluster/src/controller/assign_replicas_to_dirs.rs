@@ -16,7 +16,7 @@ use crate::metadata::topics::directory;
 use crate::metadata::{DIRECTORIES_SINCE, MetadataRecord, NO_LEADER};
 
 impl Controller {
-    pub fn assign_replicas_to_dirs(
+    pub(crate) fn assign_replicas_to_dirs(
         &self,
         request: &AssignReplicasToDirsRequest,
     ) -> Decision<MetadataRecord, AssignReplicasToDirsResponse> {

@@ -18,7 +18,7 @@ pub struct CordonDirs {
 
 impl Controller {
     /// Writes no record if the set is unchanged, or if the metadata version cannot store it.
-    pub fn cordon_dirs(&self, command: &CordonDirs) -> Decision<MetadataRecord, Result<(), ApiError>> {
+    pub(crate) fn cordon_dirs(&self, command: &CordonDirs) -> Decision<MetadataRecord, Result<(), ApiError>> {
         let CordonDirs { broker_id, broker_epoch, log_dirs } = command;
         if let Err(rejected) = self.check_broker_epoch(*broker_id, *broker_epoch) {
             return reject(rejected);

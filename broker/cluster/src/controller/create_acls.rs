@@ -22,7 +22,7 @@ pub struct CreateAcls {
 
 impl Controller {
     /// An ACL that already exists is skipped without an error.
-    pub fn create_acls(&self, command: &CreateAcls) -> Decision<MetadataRecord, CreateAclsResponse> {
+    pub(crate) fn create_acls(&self, command: &CreateAcls) -> Decision<MetadataRecord, CreateAclsResponse> {
         let (mut records, mut results) = (Vec::new(), Vec::new());
         let mut seen = BTreeSet::new();
         for (creation, id) in command.request.creations.iter().zip(&command.ids) {

@@ -27,7 +27,7 @@ pub struct CreateDelegationToken {
 const TOKENS_SINCE: i16 = 14;
 
 impl Controller {
-    pub fn create_delegation_token(
+    pub(crate) fn create_delegation_token(
         &self,
         command: &CreateDelegationToken,
     ) -> Decision<MetadataRecord, Result<DelegationTokenRecord, ApiError>> {

@@ -21,7 +21,7 @@ pub struct CreatePartitions {
 }
 
 impl Controller {
-    pub fn create_partitions(
+    pub(crate) fn create_partitions(
         &self,
         command: &CreatePartitions,
         mutations: &mut Mutations,

@@ -45,19 +45,7 @@ struct NewTopic {
 /// Replicas by partition index.
 type Assignments = Vec<Vec<i32>>;
 
-impl CreateTopics {
-    /// A request with the cluster's defaults, as used for automatic topic creation.
-    pub fn with_defaults(names: Vec<String>, topic_ids: Vec<Uuid>, random: u64) -> Self {
-        let topic = |name| CreatableTopic {
-            name,
-            num_partitions: -1,
-            replication_factor: -1,
-            ..CreatableTopic::default()
-        };
-        let topics = names.into_iter().map(topic).collect();
-        Self { request: CreateTopicsRequest { topics, ..CreateTopicsRequest::default() }, topic_ids, random }
-    }
-}
+impl CreateTopics {}
 
 impl Controller {
     pub fn create_topics(

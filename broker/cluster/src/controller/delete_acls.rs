@@ -15,7 +15,10 @@ use crate::metadata::MetadataRecord;
 
 impl Controller {
     /// Each filter's result lists all its matches, including those that another filter also matched.
-    pub fn delete_acls(&self, request: DeleteAclsRequest) -> Decision<MetadataRecord, DeleteAclsResponse> {
+    pub(crate) fn delete_acls(
+        &self,
+        request: DeleteAclsRequest,
+    ) -> Decision<MetadataRecord, DeleteAclsResponse> {
         let mut removed = BTreeSet::new();
         let filter_results = request.filters.into_iter().map(|filter| {
             let matched = self.matching_acls(&filter.into())?;

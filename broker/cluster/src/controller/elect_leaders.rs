@@ -17,7 +17,7 @@ use crate::metadata::{Broker, MetadataRecord, NO_LEADER, Partition, Topic};
 pub(super) const ELECTIONS_PER_STEP: usize = 1000;
 
 impl Controller {
-    pub fn elect_leaders(
+    pub(crate) fn elect_leaders(
         &self,
         request: &ElectLeadersRequest,
     ) -> Decision<MetadataRecord, ElectLeadersResponse> {
@@ -55,7 +55,7 @@ impl Controller {
     }
 
     /// Moves leaderships back to the preferred replicas that are in sync. The reply is true if more remain.
-    pub fn elect_preferred_leaders(&self) -> Decision<MetadataRecord, bool> {
+    pub(crate) fn elect_preferred_leaders(&self) -> Decision<MetadataRecord, bool> {
         bounded(self.change_partitions(|it| {
             let is_due = it.replicas.first().is_some_and(|id| *id != it.leader && it.isr.contains(id));
             is_due.then(|| Proposal::new(it, Election::Preferred))
@@ -64,7 +64,7 @@ impl Controller {
 
     /// Elects leaders for leaderless partitions, uncleanly only where that is configured. This also completes
     /// an unfencing that a controller failover interrupted. The reply is true if more remain.
-    pub fn elect_unclean_leaders(&self) -> Decision<MetadataRecord, bool> {
+    pub(crate) fn elect_unclean_leaders(&self) -> Decision<MetadataRecord, bool> {
         if !self.has_leaderships(NO_LEADER) {
             return Decision::reply_only(false);
         }

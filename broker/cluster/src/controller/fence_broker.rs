@@ -19,7 +19,10 @@ pub struct BrokerEpoch {
 
 impl Controller {
     /// Removes a broker from its leaderships and ISRs, and then fences it.
-    pub fn fence_broker(&self, command: &BrokerEpoch) -> Decision<MetadataRecord, Result<(), ApiError>> {
+    pub(crate) fn fence_broker(
+        &self,
+        command: &BrokerEpoch,
+    ) -> Decision<MetadataRecord, Result<(), ApiError>> {
         let mut records = Vec::new();
         let reply = self.fence_broker_into(command, &mut |record| records.push(record));
         Decision { records, reply }
@@ -47,7 +50,7 @@ impl Controller {
     }
 
     /// Bars a broker from elections and ISRs until it registers again, and then removes it from them.
-    pub fn start_controlled_shutdown(
+    pub(crate) fn start_controlled_shutdown(
         &self,
         command: &BrokerEpoch,
     ) -> Decision<MetadataRecord, Result<(), ApiError>> {

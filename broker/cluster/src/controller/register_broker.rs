@@ -52,7 +52,7 @@ impl Controller {
     }
 
     /// Registers a broker of a cluster.
-    pub fn register_member(
+    pub(crate) fn register_member(
         &self,
         command: &RegisterBroker,
     ) -> Decision<MetadataRecord, Result<i64, ApiError>> {

@@ -12,7 +12,7 @@ use crate::metadata::metadata_version::REGISTER_CONTROLLER_SINCE;
 
 impl Controller {
     /// Writes no record if the same registration exists.
-    pub fn register_controller(
+    pub(crate) fn register_controller(
         &self,
         request: &ControllerRegistrationRequest,
     ) -> Decision<MetadataRecord, Result<(), ApiError>> {

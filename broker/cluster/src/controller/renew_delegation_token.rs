@@ -19,7 +19,7 @@ pub struct RenewDelegationToken {
 
 impl Controller {
     /// Replies with the token's new expiry time.
-    pub fn renew_delegation_token(
+    pub(crate) fn renew_delegation_token(
         &self,
         it: &RenewDelegationToken,
     ) -> Decision<MetadataRecord, Result<i64, ApiError>> {
@@ -49,7 +49,7 @@ impl Controller {
     }
 
     /// Removes the tokens that expired before `now_ms`.
-    pub fn remove_expired_tokens(&self, now_ms: i64) -> Decision<MetadataRecord, ()> {
+    pub(crate) fn remove_expired_tokens(&self, now_ms: i64) -> Decision<MetadataRecord, ()> {
         let tokens = self.image.security.tokens.values();
         let expired = tokens.filter(|it| it.max_timestamp.min(it.expiration_timestamp) < now_ms);
         let removal = |it: &DelegationTokenRecord| {

@@ -19,7 +19,7 @@ pub struct StartLeaderEpoch {
 }
 
 impl Controller {
-    pub fn start_leader_epoch(
+    pub(crate) fn start_leader_epoch(
         &self,
         command: &StartLeaderEpoch,
     ) -> Decision<MetadataRecord, Result<(), ApiError>> {

@@ -18,7 +18,7 @@ pub struct TakeDirsOffline {
 }
 
 impl Controller {
-    pub fn take_dirs_offline(
+    pub(crate) fn take_dirs_offline(
         &self,
         command: &TakeDirsOffline,
     ) -> Decision<MetadataRecord, Result<(), ApiError>> {

@@ -20,7 +20,10 @@ pub struct UnfenceBroker {
 }
 
 impl Controller {
-    pub fn unfence_broker(&self, command: &UnfenceBroker) -> Decision<MetadataRecord, Result<(), ApiError>> {
+    pub(crate) fn unfence_broker(
+        &self,
+        command: &UnfenceBroker,
+    ) -> Decision<MetadataRecord, Result<(), ApiError>> {
         let UnfenceBroker { broker_id, broker_epoch, new_leader_epochs } = *command;
         if let Err(rejected) = self.check_broker_epoch(broker_id, broker_epoch) {
             return reject(rejected);

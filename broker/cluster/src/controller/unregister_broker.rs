@@ -8,7 +8,7 @@ use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
 impl Controller {
-    pub fn unregister_broker(&self, broker_id: i32) -> Decision<MetadataRecord, Result<(), ApiError>> {
+    pub(crate) fn unregister_broker(&self, broker_id: i32) -> Decision<MetadataRecord, Result<(), ApiError>> {
         let Some(broker) = self.image.brokers.get(&broker_id) else {
             let message = format!("Broker ID {broker_id} is not currently registered");
             return reject(ApiError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message));

@@ -9,7 +9,7 @@ use crate::metadata::MetadataRecord;
 use crate::metadata::metadata_version::UNREGISTER_CONTROLLER_SINCE;
 
 impl Controller {
-    pub fn unregister_controller(&self, id: i32) -> Decision<MetadataRecord, Result<(), ApiError>> {
+    pub(crate) fn unregister_controller(&self, id: i32) -> Decision<MetadataRecord, Result<(), ApiError>> {
         if !self.image.controllers.contains_key(&id) {
             let message = format!("Controller ID {id} is not currently registered");
             return reject(ApiError::new(ErrorCode::CONTROLLER_ID_NOT_REGISTERED, message));

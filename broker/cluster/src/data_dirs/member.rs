@@ -30,7 +30,7 @@ pub fn denotes(assigned: Uuid, id: Uuid) -> bool {
 }
 
 /// Whether the controller assumes that this broker's replica has every committed record.
-pub fn is_eligible(partition: &Partition, node_id: i32) -> bool {
+pub(crate) fn is_eligible(partition: &Partition, node_id: i32) -> bool {
     [&partition.isr, partition.elr(), partition.last_known_elr()].iter().any(|set| set.contains(&node_id))
 }
 

@@ -22,7 +22,7 @@ impl Assignment {
     }
 
     /// The number of partitions over all topics.
-    pub fn partition_count(&self) -> usize {
+    pub(crate) fn partition_count(&self) -> usize {
         self.0.iter().map(|(_, partitions)| partitions.len()).sum()
     }
 

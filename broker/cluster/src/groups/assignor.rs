@@ -36,7 +36,7 @@ pub struct Subscriber<'a> {
 pub type TopicSize = (Uuid, i32);
 
 impl Assignor {
-    pub fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         [Self::Uniform, Self::Range].into_iter().find(|it| it.name() == name)
     }
 

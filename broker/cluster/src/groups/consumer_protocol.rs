@@ -9,7 +9,7 @@ use protocol::primitives::{DecodeError, Reader, Writer};
 pub const PROTOCOL_TYPE: &str = "consumer";
 
 /// Reads a message's version prefix.
-pub fn version_of(metadata: &[u8]) -> Result<i16, DecodeError> {
+pub(crate) fn version_of(metadata: &[u8]) -> Result<i16, DecodeError> {
     Reader::new(metadata).i16()
 }
 

@@ -12,13 +12,13 @@ use crate::metadata::{Broker, Topic};
 const TOPIC_HASH_VERSION: u8 = 0;
 
 /// Combines topic hashes, which must be in order of topic name.
-pub fn of_hashes(hashes: impl Iterator<Item = u64>) -> u64 {
+pub(crate) fn of_hashes(hashes: impl Iterator<Item = u64>) -> u64 {
     let hashed: Vec<u8> = hashes.flat_map(u64::to_le_bytes).collect();
     if hashed.is_empty() { 0 } else { XxHash3_64::oneshot(&hashed) }
 }
 
 /// The hash of one topic.
-pub fn of_topic(topic: &Topic, brokers: &BTreeMap<i32, Broker>) -> u64 {
+pub(crate) fn of_topic(topic: &Topic, brokers: &BTreeMap<i32, Broker>) -> u64 {
     let mut hashed = Vec::new();
     hashed.push(TOPIC_HASH_VERSION);
     let (high, low) = topic.id.0.split_at(8);

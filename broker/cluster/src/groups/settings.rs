@@ -59,14 +59,14 @@ pub struct Bounds {
 
 /// A consumer group's effective timing: its own configs within the bounds, or else the broker's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConsumerTimes {
+pub(crate) struct ConsumerTimes {
     pub heartbeat_interval_ms: i32,
     pub session_timeout_ms: i32,
 }
 
 impl GroupSettings {
     /// A group's configs are clamped to the bounds, which may have changed since they were set.
-    pub fn consumer_times(&self, group: &str, image: &Image) -> ConsumerTimes {
+    pub(crate) fn consumer_times(&self, group: &str, image: &Image) -> ConsumerTimes {
         let own = image.configs.of(ResourceKind::Group, group);
         let choose = |name: &str, bounds, broker| number(own, name, bounds).unwrap_or(broker);
         let bounds = &self.consumer_bounds;
@@ -99,7 +99,7 @@ impl GroupSettings {
 
     /// The minimum time between two assignments. Resolved as in [`Self::consumer_times`], but the broker's
     /// value is dynamic.
-    pub fn assignment_interval_ms(&self, group: &str, image: &Image) -> i32 {
+    pub(crate) fn assignment_interval_ms(&self, group: &str, image: &Image) -> i32 {
         let bounds = self.consumer_bounds.assignment_interval_ms;
         let configured = |kind, of: &str, name| number(image.configs.of(kind, of), name, bounds);
         configured(ResourceKind::Group, group, "consumer.assignment.interval.ms")

@@ -49,12 +49,12 @@ impl PauseDetector {
     }
 
     /// When the last pause ended.
-    pub fn running_since(&self) -> Duration {
+    pub(crate) fn running_since(&self) -> Duration {
         self.running_since
     }
 
     /// How late the worst tick since `start` was, or the next one already is.
-    pub fn lateness_since(&self, start: Duration, now: Duration) -> Duration {
+    pub(crate) fn lateness_since(&self, start: Duration, now: Duration) -> Duration {
         let overdue = self.ticked.map(|it| now.saturating_sub(it + self.period));
         let peak = self.peaks.iter().find(|(at, _)| *at > start).map(|(_, peak)| *peak);
         overdue.max(peak).unwrap_or_default()

@@ -1,14 +1,9 @@
 //! The bootstrap records of a new cluster, and the controller's registration.
 
-use protocol::ids::Uuid;
-use protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
-use protocol::messages::{
-    BeginTransactionRecord, ConfigRecord, EndTransactionRecord, RegisterControllerRecord,
-};
+use protocol::messages::{BeginTransactionRecord, ConfigRecord, EndTransactionRecord};
 
-use super::brokers::Endpoint;
 use super::configs::{Overrides, ResourceKind};
-use super::features::{ELIGIBLE_LEADER_REPLICAS, Feature, METADATA_VERSION, level_record, supported};
+use super::features::{ELIGIBLE_LEADER_REPLICAS, Feature, METADATA_VERSION, level_record};
 use super::metadata_version::TRANSACTIONS_SINCE;
 use super::record::MetadataRecord;
 
@@ -63,26 +58,4 @@ pub fn set_min_insync_replicas(records: &mut [MetadataRecord], statics: &Overrid
             config.value = Some(value.trim().to_owned());
         }
     }
-}
-
-/// A controller's registration, written when it becomes the leader.
-pub fn register_controller(id: i32, incarnation_id: Uuid, endpoints: &[Endpoint]) -> MetadataRecord {
-    let endpoint = |it: &Endpoint| ControllerEndpoint {
-        name: it.listener.clone(),
-        host: it.host.clone(),
-        port: it.port,
-        security_protocol: it.protocol.code(),
-    };
-    let range = |feature: &Feature| ControllerFeature {
-        name: feature.name.to_owned(),
-        min_supported_version: feature.min,
-        max_supported_version: feature.max,
-    };
-    MetadataRecord::RegisterController(RegisterControllerRecord {
-        controller_id: id,
-        incarnation_id,
-        zk_migration_ready: false,
-        end_points: endpoints.iter().map(endpoint).collect(),
-        features: supported().map(range).collect(),
-    })
 }

@@ -57,7 +57,7 @@ impl Broker {
 
     /// Whether a replica assigned to this directory is online. Kafka: an unassigned replica is online, as is
     /// every replica of a broker that registered no directories.
-    pub fn has_online_dir(&self, dir: Uuid) -> bool {
+    pub(crate) fn has_online_dir(&self, dir: Uuid) -> bool {
         match dir {
             directory::MIGRATING | directory::UNASSIGNED => true,
             directory::LOST => false,
@@ -71,7 +71,7 @@ impl Broker {
     }
 
     /// Whether any directory accepts new replicas.
-    pub fn has_uncordoned_dir(&self) -> bool {
+    pub(crate) fn has_uncordoned_dir(&self) -> bool {
         match &self.cordoned_log_dirs {
             None => true,
             Some(cordoned) => cordoned.is_empty() || self.log_dirs.iter().any(|dir| !cordoned.contains(dir)),
@@ -97,7 +97,7 @@ impl Broker {
     }
 
     /// The record that recreates this registration.
-    pub fn to_record(&self) -> RegisterBrokerRecord {
+    pub(crate) fn to_record(&self) -> RegisterBrokerRecord {
         let endpoint = |it: &Endpoint| BrokerEndpoint {
             name: it.listener.clone(),
             host: it.host.clone(),
@@ -160,7 +160,7 @@ impl Endpoint {
 }
 
 impl SecurityProtocol {
-    pub const ALL: [Self; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
+    pub(crate) const ALL: [Self; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
 
     pub const fn code(self) -> i16 {
         self as i16
@@ -176,7 +176,7 @@ impl SecurityProtocol {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 
-    pub fn from_code(code: i16) -> Option<Self> {
+    pub(crate) fn from_code(code: i16) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.code() == code)
     }
 

@@ -6,15 +6,14 @@ use bytes::Bytes;
 use protocol::ids::Uuid;
 use protocol::messages::voters_record::{self, KRaftVersionFeature};
 use protocol::messages::{
-    KRaftVersionRecord, LeaderChangeMessage, Message, SnapshotFooterRecord, SnapshotHeaderRecord,
-    VotersRecord, leader_change_message,
+    KRaftVersionRecord, Message, SnapshotFooterRecord, SnapshotHeaderRecord, VotersRecord,
 };
 use protocol::primitives::DecodeError;
 
 use super::brokers::Endpoint;
 
 /// The `kraft.version` level that Millstream writes. Level 1 allows the voter set to change.
-pub const KRAFT_VERSION: i16 = 1;
+pub(crate) const KRAFT_VERSION: i16 = 1;
 
 /// Key and value of a record in a control batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +31,7 @@ pub struct Voter {
 }
 
 // Control record types, as Kafka numbers them.
+#[cfg(test)]
 const LEADER_CHANGE: i16 = 2;
 const SNAPSHOT_HEADER: i16 = 3;
 const SNAPSHOT_FOOTER: i16 = 4;
@@ -98,12 +98,15 @@ impl Quorum {
 }
 
 /// The first control batch of a log.
-pub fn log_header(leader: i32, quorum: &Quorum) -> Vec<ControlRecord> {
+#[cfg(test)]
+pub(crate) fn log_header(leader: i32, quorum: &Quorum) -> Vec<ControlRecord> {
     std::iter::once(leader_change(leader)).chain(quorum.records()).collect()
 }
 
 /// The record that a single voter writes whenever it becomes leader, which is at every start.
-pub fn leader_change(leader: i32) -> ControlRecord {
+#[cfg(test)]
+pub(crate) fn leader_change(leader: i32) -> ControlRecord {
+    use protocol::messages::{LeaderChangeMessage, leader_change_message};
     // Kafka: version 0 even where voters have directories.
     let voter = leader_change_message::Voter { voter_id: leader, ..Default::default() };
     let message = LeaderChangeMessage {

@@ -19,7 +19,7 @@ pub struct Feature {
 pub const METADATA_VERSION: &str = "metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 pub const SHARE_VERSION: &str = "share.version";
-pub const STREAMS_VERSION: &str = "streams.version";
+pub(crate) const STREAMS_VERSION: &str = "streams.version";
 
 /// The level of [`SHARE_VERSION`] that adds dead-letter queues, and with them a stored delivery state.
 pub const DEAD_LETTERS_SINCE: i16 = 2;

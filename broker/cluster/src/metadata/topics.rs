@@ -25,7 +25,7 @@ pub mod directory {
     /// The replica's directory is lost.
     pub const LOST: Uuid = Uuid::from_u64_pair(0, 2);
     /// Ids below this are reserved.
-    pub const RESERVED: u64 = 100;
+    pub(crate) const RESERVED: u64 = 100;
 
     pub fn is_reserved(id: Uuid) -> bool {
         u128::from_be_bytes(id.0) < u128::from(RESERVED)
@@ -155,7 +155,7 @@ impl Partition {
     }
 
     /// The replica count once any reassignment has completed.
-    pub fn replication_factor(&self) -> usize {
+    pub(crate) fn replication_factor(&self) -> usize {
         self.replicas.iter().filter(|id| !self.removing_replicas().contains(id)).count()
     }
 
@@ -187,7 +187,7 @@ impl Partition {
     }
 
     /// The record that recreates this partition.
-    pub fn to_record(&self, topic_id: Uuid) -> PartitionRecord {
+    pub(crate) fn to_record(&self, topic_id: Uuid) -> PartitionRecord {
         let some_of = |ids: &[i32]| (!ids.is_empty()).then(|| ids.to_vec());
         PartitionRecord {
             partition_id: self.index,
@@ -246,7 +246,7 @@ impl Partition {
 }
 
 impl Brokers {
-    pub const IN_PLACE: usize = 3;
+    pub(crate) const IN_PLACE: usize = 3;
 
     pub const fn one(id: i32) -> Self {
         Self::InPlace { len: 1, ids: [id, 0, 0] }
@@ -343,7 +343,7 @@ impl Topics {
     }
 
     /// The number of replicas assigned to a data directory.
-    pub fn replicas_in(&self, directory: Uuid) -> usize {
+    pub(crate) fn replicas_in(&self, directory: Uuid) -> usize {
         self.replicas_by_directory.get(&directory).copied().unwrap_or(0)
     }
 

@@ -103,7 +103,7 @@ impl LogIndex {
     }
 
     /// The epoch of the last record, which may be in the snapshot.
-    pub fn last_epoch(&self) -> i32 {
+    pub(crate) fn last_epoch(&self) -> i32 {
         self.epochs.last().map_or(self.start.epoch, |(epoch, _)| *epoch)
     }
 

@@ -30,7 +30,7 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 /// The key of the per-IP quota in AlterClientQuotas.
-pub const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
+pub(crate) const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
 
 /// Whether any user or client id quota is set.
 pub fn are_set(quotas: &Quotas) -> bool {

@@ -23,7 +23,7 @@ const KEYWORDS: &[(&str, &str)] = &[
 ];
 
 /// The subject with its last component first, such as `CN=eve,O=Mill\, Inc,C=DE`.
-pub fn subject(certificate: &CertificateDer<'_>) -> Result<String, String> {
+pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Result<String, String> {
     let (_, certificate) = X509Certificate::from_der(certificate).map_err(|error| error.to_string())?;
     Ok(distinguished_name(certificate.subject()))
 }

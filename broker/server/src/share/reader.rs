@@ -221,7 +221,7 @@ mod tests {
     use protocol::records::builder::BatchBuilder;
     use storage::cache::TailCache;
     use storage::disk::memory::{Executor, MemoryDisk};
-    use storage::log::{LogConfig, LogIdentity, Offsets, Pieces, Stamp};
+    use storage::log::{LogConfig, LogIdentity, Offsets, Stamp};
 
     use super::*;
 

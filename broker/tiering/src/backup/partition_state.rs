@@ -60,7 +60,7 @@ impl PartitionState {
         Ok(Self::from_backup(&backup))
     }
 
-    pub fn from_backup(backup: &Backup) -> Option<Self> {
+    pub(crate) fn from_backup(backup: &Backup) -> Option<Self> {
         let entry = |(epoch, offset): &(Bytes, Bytes)| {
             Some(EpochStart {
                 epoch: i32::from_le_bytes(epoch[..].try_into().ok()?),

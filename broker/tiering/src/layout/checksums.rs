@@ -44,7 +44,7 @@ impl LogChecksums {
         Ok(())
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         size_of_val(self.crcs.as_slice())
     }
 }

@@ -35,13 +35,6 @@ pub struct SegmentIndexes {
 }
 
 impl SegmentIndexes {
-    /// The files share one buffer, which lives as long as any of them.
-    pub fn memory_bytes(&self) -> usize {
-        // The checksums are in that buffer too.
-        let checksums = self.log_checksums.as_ref().map_or(0, |it| 2 * it.memory_bytes());
-        self.files().iter().map(|file| file.len()).sum::<usize>() + checksums
-    }
-
     pub(super) fn join(&self) -> (Bytes, IndexRanges) {
         let mut object = Vec::new();
         let ranges = self.files().map(|file| {

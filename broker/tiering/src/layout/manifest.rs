@@ -63,7 +63,7 @@ impl Manifest {
     }
 
     /// The size of the `.indexes` object without its trailer.
-    pub fn indexes_bytes(&self) -> u64 {
+    pub(crate) fn indexes_bytes(&self) -> u64 {
         end_of(&self.ranges)
     }
 

@@ -77,7 +77,7 @@ fn any_change_of_the_indexes_is_found() {
         let mut changed = objects.indexes.to_vec();
         changed[at] ^= 1;
         assert_eq!(decode(changed.into()).unwrap_err().kind, ErrorKind::Corrupt);
-        let expected = (at == without_trailer.memory_bytes()).then(|| without_trailer.clone());
+        let expected = (at == without_trailer.join().0.len()).then(|| without_trailer.clone());
         assert_eq!(decode(objects.indexes.slice(..at)).ok(), expected);
     }
 }

@@ -20,7 +20,7 @@ use crate::segment::SegmentState::{CopyFinished, DeleteStarted};
 const FLAGGED_ID_MAX: i32 = -2;
 
 /// The segment's broker id without the flag of an intent.
-pub fn plain_broker_id(segment: &RemoteSegment) -> i32 {
+pub(crate) fn plain_broker_id(segment: &RemoteSegment) -> i32 {
     if is_pending(segment) { FLAGGED_ID_MAX - segment.broker_id } else { segment.broker_id }
 }
 

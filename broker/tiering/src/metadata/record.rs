@@ -63,7 +63,7 @@ pub enum RecordError {
 }
 
 impl PartitionDeletion {
-    pub const FINISHED: i8 = 2;
+    pub(crate) const FINISHED: i8 = 2;
 }
 
 impl Event {

@@ -366,8 +366,8 @@ fn invalid(name: &'static str, reason: impl Into<String>) -> ConfigError {
     ConfigError { name, reason: reason.into() }
 }
 
-pub const DIRECTORY_CLASS: &str = "io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage";
-pub const S3_CLASS: &str = "io.aiven.kafka.tieredstorage.storage.s3.S3Storage";
+pub(crate) const DIRECTORY_CLASS: &str = "io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage";
+pub(crate) const S3_CLASS: &str = "io.aiven.kafka.tieredstorage.storage.s3.S3Storage";
 const CONTAINER_CLASS: &str = "ContainerCredentialsProvider";
 const ENVIRONMENT_CLASS: &str = "EnvironmentVariableCredentialsProvider";
 const INSTANCE_ROLE_CLASS: &str = "InstanceProfileCredentialsProvider";

@@ -14,7 +14,7 @@ pub struct Redaction {
 
 impl Redaction {
     /// What stands in for a value that is withheld.
-    pub const HIDDEN: &str = "[hidden]";
+    pub(crate) const HIDDEN: &str = "[hidden]";
 
     /// Ignores very short texts, such as a node ID, which occur everywhere by chance.
     pub fn new(secrets: impl IntoIterator<Item = String>) -> Self {

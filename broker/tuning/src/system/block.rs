@@ -42,7 +42,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub fn scheduler_path(&self) -> String {
+    pub(crate) fn scheduler_path(&self) -> String {
         format!("/sys/block/{}/queue/scheduler", self.name)
     }
 }
@@ -77,7 +77,7 @@ impl System {
     }
 
     /// Returns the disks that store a mount. Empty if it has none, or if they are not visible.
-    pub fn disks_of(&self, mount: &Mount) -> Vec<Disk> {
+    pub(crate) fn disks_of(&self, mount: &Mount) -> Vec<Disk> {
         let mut disks = Vec::new();
         if let Some(top) = self.block_device(mount) {
             self.collect_disks(&top, STACK_DEPTH_MAX, &mut disks);

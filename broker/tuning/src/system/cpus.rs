@@ -11,7 +11,7 @@ use serde_json::json;
 use super::root::{Choice, System};
 
 #[derive(Clone, Debug)]
-pub struct Processors {
+pub(crate) struct Processors {
     pub topology: Topology,
     /// By CPU. Absent if this kernel does not control the frequency, as in most virtual machines.
     pub governors: BTreeMap<usize, Choice>,
@@ -20,17 +20,17 @@ pub struct Processors {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct IdleState {
+pub(crate) struct IdleState {
     pub name: String,
     pub exit_latency_us: u32,
 }
 
 impl System {
-    pub fn topology(&self) -> Topology {
+    pub(crate) fn topology(&self) -> Topology {
         Topology::read(&self.path("/"))
     }
 
-    pub fn processors(&self) -> Processors {
+    pub(crate) fn processors(&self) -> Processors {
         let (topology, limit_us) = (self.topology(), self.exit_latency_limit_us().unwrap_or(u32::MAX));
         let ids = || topology.cpus.iter().map(|cpu| cpu.id);
         Processors {

@@ -10,7 +10,7 @@ use super::root::System;
 
 /// A network interface that has a device, unlike a bridge or the loopback interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct NetworkCard {
+pub(crate) struct NetworkCard {
     pub name: String,
     pub is_up: bool,
     pub node: Option<usize>,
@@ -21,7 +21,7 @@ pub struct NetworkCard {
 
 /// See [`network_card::Coalescing`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Coalescing {
+pub(crate) struct Coalescing {
     pub rx_us: u32,
     pub is_adaptive: bool,
 }
@@ -32,7 +32,7 @@ impl System {
         Irq::read_all(&self.path("/"))
     }
 
-    pub fn network_cards(&self) -> Vec<NetworkCard> {
+    pub(crate) fn network_cards(&self) -> Vec<NetworkCard> {
         let card = |name: String| {
             let (node, irqs) = self.attachment(&self.resolve(format!("/sys/class/net/{name}/device"))?);
             let state = self.read(format!("/sys/class/net/{name}/operstate"));

@@ -37,7 +37,7 @@ pub struct Memory {
 
 /// What the signs indicate; their absence proves nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Platform {
+pub(crate) struct Platform {
     pub is_virtual: bool,
     pub is_container: bool,
 }
@@ -80,7 +80,7 @@ impl System {
         }
     }
 
-    pub fn platform(&self) -> Platform {
+    pub(crate) fn platform(&self) -> Platform {
         let cpuinfo = self.read("/proc/cpuinfo").unwrap_or_default();
         let has_flag = field(&cpuinfo, "flags").is_some_and(|it| it.split(' ').any(|it| it == "hypervisor"));
         let has_virtio = !self.list("/sys/bus/virtio/devices").is_empty();

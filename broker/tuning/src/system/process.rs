@@ -82,7 +82,7 @@ impl System {
     }
 
     /// Whether a visible process has this name, such as `irqbalance`.
-    pub fn is_running(&self, name: &str) -> bool {
+    pub(crate) fn is_running(&self, name: &str) -> bool {
         self.pids().iter().any(|pid| self.read(format!("/proc/{pid}/comm")).as_deref() == Some(name))
     }
 

@@ -52,7 +52,7 @@ impl System {
         self.read(path)?.trim().parse().ok()
     }
 
-    pub fn choice(&self, path: impl AsRef<Path>) -> Option<Choice> {
+    pub(crate) fn choice(&self, path: impl AsRef<Path>) -> Option<Choice> {
         let text = self.read(path)?;
         let words: Vec<&str> = text.split_whitespace().collect();
         let current = match words[..] {

@@ -28,9 +28,9 @@ pub struct DiskMeasurement {
     pub throughput: Vec<Throughput>,
 }
 
-pub const WRITE_SIZES: [u64; 4] = [64 << 10, 256 << 10, 1 << 20, 2 << 20];
+pub(crate) const WRITE_SIZES: [u64; 4] = [64 << 10, 256 << 10, 1 << 20, 2 << 20];
 /// The disk space that measuring takes, on one filesystem at a time.
-pub const PROBE_BYTES: u64 = 64 << 20;
+pub(crate) const PROBE_BYTES: u64 = 64 << 20;
 
 impl Measurements {
     /// A directory that does not exist yet is measured in its nearest ancestor that does, and is not created.

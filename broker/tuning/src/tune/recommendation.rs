@@ -97,7 +97,7 @@ impl Recommendation {
     }
 
     /// Whether this decides the setting, so that a value in a `[[core]]` table is replaced or removed.
-    pub fn decides(&self, name: &str) -> bool {
+    pub(crate) fn decides(&self, name: &str) -> bool {
         name == "cpu"
             || self.removed.contains(&name)
             || self.settings.iter().any(|setting| setting.name == name)

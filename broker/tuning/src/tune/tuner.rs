@@ -20,7 +20,7 @@ use super::undo_record::{Entry, UndoRecord};
 use crate::system::{Irq, System};
 
 /// Outside the broker's own directory, because the broker's user must not decide what root writes.
-pub const UNDO_FILE: &str = "/var/lib/millstream-tune/undo.json";
+pub(crate) const UNDO_FILE: &str = "/var/lib/millstream-tune/undo.json";
 
 pub struct Tuner {
     tunables: Tunables,

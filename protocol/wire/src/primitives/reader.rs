@@ -45,10 +45,6 @@ impl<'a> Reader<'a> {
         self.rest
     }
 
-    pub fn budget_left(&self) -> usize {
-        self.budget
-    }
-
     /// Deducts `bytes` from the budget. Call this before allocating them.
     pub fn charge(&mut self, bytes: usize) -> Result<()> {
         self.budget = self.budget.checked_sub(bytes).ok_or(DecodeError::TooHeavy)?;
@@ -394,7 +390,7 @@ mod tests {
         let wire = [0, 4, b'a', 0xff, 0xfe, b'b'];
         let mut reader = Reader::with_budget(&wire, 8);
         assert_eq!(reader.string(false).as_deref(), Ok("a\u{fffd}\u{fffd}b"));
-        assert_eq!(reader.budget_left(), 0);
+        assert_eq!(reader.budget, 0);
         assert_eq!(Reader::with_budget(&wire, 7).string(false), Err(DecodeError::TooHeavy));
     }
 
