@@ -12,8 +12,8 @@ from_packages() {
   mapfile -t ours < <(sed -n 's/^\([a-z-]*\) = { path = .*version = .*/\1/p' "$root/Cargo.toml")
   # A lock file would resolve to unrelated crates of the same names on crates.io.
   (cd "$root" && cargo package --no-verify --exclude-lockfile --allow-dirty "${ours[@]/#/--package=}" --package=broker) || return
-  for name in "${ours[@]}" broker; do tar -C "$scratch" -xzf "$scratch/target/package/$name-"*.crate || return; done
-  for name in "${ours[@]}"; do where+=(--config "patch.crates-io.$name.path='$(echo "$scratch/$name-"*)'"); done
+  for name in "${ours[@]}" broker; do tar -C "$scratch" -xzf "$scratch/target/package/$name-"[0-9]*.crate || return; done
+  for name in "${ours[@]}"; do where+=(--config "patch.crates-io.$name.path='$(echo "$scratch/$name-"[0-9]*)'"); done
   (cd "$scratch/cwd" && cargo install "${where[@]}" --path "$(echo "$scratch/broker-"*)" --root "$scratch/packaged") && serves_records "$scratch/packaged/bin/millstream"
 }
 

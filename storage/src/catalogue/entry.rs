@@ -9,7 +9,7 @@ use crate::format::SEGMENT_BYTES_MAX;
 use crate::producers::{Producer, Producers, Sequence};
 use crate::segment::info::SegmentInfo;
 
-/// No producer has this id. [`Entry`] is released, so it cannot get a field for the purpose.
+/// No producer has this id. The stored layout of [`Entry`] has no field for the purpose.
 pub(super) const OMITTED_PRODUCERS_ID: i64 = -1;
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]

@@ -12,8 +12,9 @@ use protocol::primitives::DecodeError;
 
 use super::brokers::Endpoint;
 
-/// The `kraft.version` level that Millstream writes. Level 1 allows the voter set to change.
-pub(crate) const KRAFT_VERSION: i16 = 1;
+/// The `kraft.version` level that Millstream writes. Level 1 allows the voter set to change. It is public for the
+/// copy of `quorum` in `planted-bugs.sh`.
+pub const KRAFT_VERSION: i16 = 1;
 
 /// Key and value of a record in a control batch.
 #[derive(Clone, Debug, PartialEq, Eq)]

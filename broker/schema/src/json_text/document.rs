@@ -113,7 +113,7 @@ impl<'a> Item<'a> {
 
     /// The keys and values of an object, including repeated keys.
     pub fn members(self) -> impl Iterator<Item = (Self, Self)> {
-        debug_assert_eq!(self.kind(), Kind::Object);
+        assert_eq!(self.kind(), Kind::Object);
         self.children().map(|value| (Self { index: value.index - 1, ..value }, value))
     }
 
@@ -139,7 +139,7 @@ impl<'a> Item<'a> {
 
     #[inline]
     fn unescaped(self) -> Result<Cow<'a, str>, String> {
-        debug_assert_eq!(self.kind(), Kind::String);
+        assert_eq!(self.kind(), Kind::String);
         let Token { start, end, .. } = *self.token();
         let inside = &self.document.text[start as usize + 1..end as usize - 1];
         if self.has_escapes() { unescape(inside).map(Cow::Owned) } else { Ok(inside.into()) }

@@ -291,7 +291,7 @@ impl FamilyWriter<'_> {
     /// Counts the series instead if the viewer may not see it.
     fn visible_labels(&mut self, values: &[&str]) -> Option<String> {
         let names = self.metric.source.labels();
-        debug_assert_eq!(names.len(), values.len(), "every label of {} needs a value", self.name);
+        assert_eq!(names.len(), values.len(), "every label of {} needs a value", self.name);
         if !names.iter().zip(values).all(|(name, value)| self.viewer.may_see(name, value)) {
             *self.hidden += 1;
             return None;

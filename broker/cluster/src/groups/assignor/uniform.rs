@@ -42,7 +42,7 @@ fn assign_homogeneous(topics: &[TopicSize], subscribers: &[Subscriber<'_>]) -> V
     for (quota, share) in quotas.iter().zip(&mut shares) {
         share.extend(free.by_ref().take(quota - share.len()));
     }
-    debug_assert!(free.next().is_none(), "the quotas add up to all partitions");
+    assert!(free.next().is_none(), "the quotas add up to all partitions");
     shares.into_iter().map(|share| assignment(topics, share)).collect()
 }
 
