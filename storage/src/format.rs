@@ -32,7 +32,7 @@ pub(crate) const CLEAN_SHUTDOWN_VERSION: u32 = 0;
 
 pub(crate) const CATALOGUE_MAGIC: [u8; 8] = *b"MSTRMCAT";
 /// Raise this whenever an archived type in `catalogue` changes. Version 1 has the same types, but
-/// neither amendments nor omitted producers. It is still read, and written at a clean shutdown if possible.
+/// neither amendments nor omitted producers. It is still read.
 pub(crate) const CATALOGUE_VERSION: u32 = 2;
 
 pub const COMMIT_LOG_MAGIC: [u8; 8] = *b"MSTRMCMT";

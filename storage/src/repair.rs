@@ -98,7 +98,7 @@ impl Repair<'_, '_> {
         if survey.damage.is_empty() && survey.faults.is_empty() {
             return Ok(Outcome::Replacement(Replacement::of_strays(self.disk, self.layout, survey).await?));
         }
-        let may_have_gaps = self.layout.may_have_gaps(self.disk).await;
+        let may_have_gaps = self.layout.may_have_gaps(self.disk).await?;
         let mut patch = Patch::new(self.disk, self.layout, survey.segment);
         for damage in &survey.damage {
             let filled = match damage {

@@ -25,6 +25,7 @@ mod findings;
 mod offline;
 mod pace;
 mod pass;
+mod postponed;
 mod progress_file;
 mod scrub;
 mod scrubber;

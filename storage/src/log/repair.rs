@@ -130,8 +130,8 @@ impl Log {
             self.state.borrow().refuses_holes && !self.config().is_compacted && is_hole(&offsets);
         let (disk, directory) = (&*self.disk, self.dir.directory());
         if !is_doubtful
-            || has_gap_evidence(disk, &directory).await
-            || is_gap_accepted(disk, &directory, &offsets).await
+            || has_gap_evidence(disk, &directory).await?
+            || is_gap_accepted(disk, &directory, &offsets).await?
         {
             return Ok(());
         }

@@ -143,19 +143,31 @@ impl LogLayout {
     }
 
     /// Whether the log is or ever was compacted.
-    pub(crate) async fn may_have_gaps(&self, disk: &dyn Disk) -> bool {
-        self.config.is_compacted || self.was_compacted || has_gap_evidence(disk, &self.directory).await
+    pub(crate) async fn may_have_gaps(&self, disk: &dyn Disk) -> Result<bool, Error> {
+        Ok(self.config.is_compacted || self.was_compacted || has_gap_evidence(disk, &self.directory).await?)
     }
 }
 
 /// Whether a file in the log's directory explains gaps between its segments.
-pub(crate) async fn has_gap_evidence(disk: &dyn Disk, directory: &str) -> bool {
-    let exists = async |name| disk.open(&format!("{directory}/{name}"), Mode::Buffered).await.is_ok();
-    exists(COMPACTED).await || exists(GAPS).await
+pub(crate) async fn has_gap_evidence(disk: &dyn Disk, directory: &str) -> Result<bool, Error> {
+    Ok(has_marker(disk, directory, COMPACTED).await? || has_marker(disk, directory, GAPS).await?)
 }
 
-pub(crate) async fn is_gap_accepted(disk: &dyn Disk, directory: &str, offsets: &Range<i64>) -> bool {
-    disk.open(&format!("{directory}/{}", gap_file_name(offsets)), Mode::Buffered).await.is_ok()
+pub(crate) async fn is_gap_accepted(
+    disk: &dyn Disk,
+    directory: &str,
+    offsets: &Range<i64>,
+) -> Result<bool, Error> {
+    has_marker(disk, directory, &gap_file_name(offsets)).await
+}
+
+/// Fails during a shortage, which says nothing about the file.
+async fn has_marker(disk: &dyn Disk, directory: &str, name: &str) -> Result<bool, Error> {
+    let path = format!("{directory}/{name}");
+    match disk.open(&path, Mode::Buffered).await.map_err(|error| Error::opening(&path, error)) {
+        Err(error) if error.is_transient() => Err(error),
+        opened => Ok(opened.is_ok()),
+    }
 }
 
 /// Lists a log's directory, which may not exist.

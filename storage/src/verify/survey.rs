@@ -107,7 +107,7 @@ impl Survey {
         observer: &dyn Observer,
     ) -> Result<Self, Error> {
         let mut survey = Self::new(layout, segment);
-        let may_have_gaps = layout.may_have_gaps(disk).await;
+        let may_have_gaps = layout.may_have_gaps(disk).await?;
         // The cleaner removes a transaction's first records, and its entry once none are in earlier segments.
         let (first_kept, exact_from) = if may_have_gaps {
             (segment.base_offset, i64::MAX)
@@ -143,7 +143,7 @@ impl Survey {
         // Compaction leaves no gap before the recovery point at the end of a log.
         let is_end_known = !may_have_gaps || layout.end_offset_max(segment) == i64::MAX;
         if survey.damage.last().is_none_or(|it| it.positions.end <= survey.end.position) && is_end_known {
-            survey.check_end(disk, layout).await;
+            survey.check_end(disk, layout).await?;
         }
         checks.iter_mut().filter(|_| !survey.damage.is_empty()).for_each(|it| it.skip_to(u32::MAX, i64::MAX));
         for (file, corruption) in checks.into_iter().flat_map(|it| it.finish(segment.bytes)) {
@@ -205,12 +205,12 @@ impl Survey {
     }
 
     /// A gap inside a file is never damage, but one at its end is what a truncated or missing file leaves.
-    async fn check_end(&mut self, disk: &dyn Disk, layout: &LogLayout) {
+    async fn check_end(&mut self, disk: &dyn Disk, layout: &LogLayout) -> Result<(), Error> {
         let (position, offsets) = (self.end.position, self.end.offset..self.segment.next_offset);
         self.explains_gap = is_hole(&offsets) && self.is_compacted;
         if is_hole(&offsets)
             && !self.is_compacted
-            && !is_gap_accepted(disk, &layout.directory, &offsets).await
+            && !is_gap_accepted(disk, &layout.directory, &offsets).await?
         {
             let (first, last) = (offsets.start, offsets.end - 1);
             let found =
@@ -224,6 +224,7 @@ impl Survey {
                 next_epoch: None,
             });
         }
+        Ok(())
     }
 
     async fn check_surplus(&mut self, disk: &dyn Disk, path: &str) -> Result<(), Error> {

@@ -41,7 +41,7 @@ pub(super) struct Step {
 pub(super) struct Scrubbed {
     pub(super) left: Option<Remainder>,
     pub(super) suspect: Option<i64>,
-    /// The log cannot be opened for now, as during a shortage.
+    /// The log cannot be read for now, as during a shortage.
     pub(super) is_postponed: bool,
 }
 
@@ -102,10 +102,12 @@ impl Healer {
     /// Takes a step of the pass of `dir`. Returns `None` if it was cancelled, or the log is on its way to another core.
     pub(super) async fn scrub(&self, dir: usize, step @ Step { id, left, .. }: Step) -> Option<Scrubbed> {
         host().yield_as(Class::Background).await;
-        let is_postponed = self.is_unavailable(id).await;
+        if self.layout(id).is_none() && !self.open(id).await {
+            return Some(Scrubbed::default());
+        }
+        let postponed = Scrubbed { is_postponed: true, ..Scrubbed::default() };
         let Some((log_dir, layout)) = self.partitions.log_dir(id).zip(self.layout(id)) else {
-            let has_moved = is_postponed && self.context.owner(id) != self.context.core;
-            return (!has_moved).then(|| Scrubbed { is_postponed, ..Scrubbed::default() });
+            return (self.context.owner(id) == self.context.core).then_some(postponed);
         };
         let Some(segment) = left.segments(&layout).next() else {
             return Some(Scrubbed { left: left.within(&layout), ..Scrubbed::default() });
@@ -114,16 +116,14 @@ impl Healer {
         let pacer = Pacer { healer: self, dir, step, allowed_bytes, read_bytes: 0.into(), resumed_ns };
         let survey = Survey::of(&*log_dir.disk, &layout, segment, &pacer).await;
         pacer.allowed_bytes.get()?;
+        if survey.as_ref().is_err_and(|it| it.damaged_file().is_none()) {
+            return Some(postponed);
+        }
         pacer.wait(SEGMENT_OVERHEAD_BYTES).await;
         // The examination tells damage from what compaction, a truncation or a move has done meanwhile.
         let suspect = (!survey.is_ok_and(|it| it.is_intact())).then_some(segment.base_offset);
         let left = left.starting_at(segment.base_offset + 1).within(&layout);
         Some(Scrubbed { left, suspect, is_postponed: false })
-    }
-
-    /// Whether the log has something to check, but cannot be opened on this core for now.
-    pub(super) async fn is_unavailable(&self, id: PartitionId) -> bool {
-        self.layout(id).is_none() && self.open(id).await && self.layout(id).is_none()
     }
 
     /// `None` unless this core has the log open, or an entry that describes all of it.

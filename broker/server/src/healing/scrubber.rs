@@ -18,6 +18,7 @@ use storage::wait::Notifier;
 use super::cases::{CHEAP_BACKOFF, Cases, PENDING_RETRIES_MAX};
 use super::pace::Pace;
 use super::pass::{Pass, Reason};
+use super::postponed::Postponed;
 use super::progress_file::{Position, Progress};
 use super::scrub::{Remainder, Step};
 use super::{Healer, on};
@@ -47,15 +48,6 @@ struct Directory {
     postponed: RefCell<Postponed>,
     is_retrying: Cell<bool>,
     changes: Notifier,
-}
-
-/// The logs that a pass could not open, and went on without.
-#[derive(Default)]
-struct Postponed {
-    logs: BTreeSet<PartitionId>,
-    /// Before the first of them. It is reported and saved, so that they count as unchecked, also after a restart.
-    progress: Progress,
-    retries: u32,
 }
 
 /// The totals of the requested scrubs, since there last was none.
@@ -101,8 +93,8 @@ impl Scrubber {
         let done_bytes = self.pace.bytes(true) - requests.earlier_bytes;
         let (mut pending, mut postponed) = (self.cases.pending(), self.cases.postponed());
         for it in self.dirs.iter().map(|it| it.postponed.borrow()) {
-            let count = if it.retries > PENDING_RETRIES_MAX { &mut postponed } else { &mut pending };
-            *count += it.logs.len();
+            let count = if it.retries() > PENDING_RETRIES_MAX { &mut postponed } else { &mut pending };
+            *count += it.waiting();
         }
         ScrubResponse {
             period_ms: self.context.config.scrub_period_ms,
@@ -157,28 +149,17 @@ impl Scrubber {
         }
     }
 
-    /// Has the postponed logs scrubbed as they open. Each round ends at the first that does not.
     async fn retry_postponed(self: Rc<Self>, dir: usize) {
-        let (directory, mut last) = (&self.dirs[dir], None);
-        let postponed = &directory.postponed;
-        while !postponed.borrow().logs.is_empty() && !self.context.is_closing() {
-            let delay = CHEAP_BACKOFF.delay(postponed.borrow().retries, host().random());
+        let directory = &self.dirs[dir];
+        while directory.postponed.borrow().waiting() > 0 && !self.context.is_closing() {
+            let delay = CHEAP_BACKOFF.delay(directory.postponed.borrow().retries(), host().random());
             host().sleep(delay).await;
-            let mut ids = Vec::from_iter(postponed.borrow().logs.iter().copied());
-            let tried = ids.partition_point(|it| Some(*it) <= last);
-            ids.rotate_left(tried);
-            for id in ids {
-                last = Some(id);
-                let opening = async move |healer: Rc<Healer>| healer.is_unavailable(id).await;
-                if on(&self.context, self.context.owner(id), opening).await {
-                    postponed.borrow_mut().retries += 1;
-                    break;
-                }
-                if postponed.borrow_mut().logs.remove(&id) {
-                    self.add_requested(dir, id, Remainder::default(), Reason::Named);
-                    directory.changes.notify_all();
-                }
+            let logs = directory.postponed.borrow_mut().next_retry();
+            for (id, left) in logs {
+                self.add_requested(dir, id, left, Reason::Named);
+                budget::yield_if_spent().await;
             }
+            directory.changes.notify_all();
         }
         directory.is_retrying.set(false);
     }
@@ -255,7 +236,7 @@ impl Scrubber {
             return host().sleep(RETRY_WAIT).await;
         };
         scrubbed.suspect.into_iter().for_each(|base_offset| self.cases.open(step.id, base_offset));
-        directory.note_step(step.id, scrubbed.is_postponed);
+        directory.postponed.borrow_mut().note_step(step, &scrubbed, directory.pass.borrow().progress());
         if scrubbed.is_postponed && !directory.is_retrying.replace(true) {
             host().spawn(Class::Background, Box::pin(self.clone().retry_postponed(dir)));
         }
@@ -295,20 +276,7 @@ impl Scrubber {
 
 impl Directory {
     fn progress(&self) -> Progress {
-        let postponed = self.postponed.borrow();
-        if postponed.logs.is_empty() { self.pass.borrow().progress() } else { postponed.progress }
-    }
-
-    /// Call before the step ends.
-    fn note_step(&self, id: PartitionId, is_postponed: bool) {
-        let mut postponed = self.postponed.borrow_mut();
-        if !is_postponed {
-            postponed.logs.remove(&id);
-        } else if postponed.logs.is_empty() {
-            *postponed = Postponed { logs: [id].into(), progress: self.pass.borrow().progress(), retries: 0 };
-        } else {
-            postponed.logs.insert(id);
-        }
+        self.postponed.borrow().held_progress().unwrap_or(self.pass.borrow().progress())
     }
 
     fn is_usable(&self) -> bool {

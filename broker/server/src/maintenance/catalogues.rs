@@ -125,7 +125,6 @@ impl Maintenance {
     pub(crate) async fn load_catalogues(
         self: &Rc<Self>,
         shutdowns: Vec<LastShutdown>,
-        gathered: &[usize],
         epochs: Epochs,
     ) -> Result<(), Error> {
         for (dir, shutdown) in shutdowns.into_iter().enumerate() {
@@ -140,13 +139,7 @@ impl Maintenance {
                 }
             }
             let log_dir = &self.partitions.log_dirs[dir];
-            let known = if gathered.contains(&dir) && !shutdown.was_clean {
-                // A full disk may have had no room for the gathered file, and only this ranks legacy files.
-                drop(files);
-                catalogue::read_all(&*log_dir.disk, log_dir.id(), epochs.millstream_since).await?
-            } else {
-                MergedCatalogue::merge(files, epochs.millstream_since)
-            };
+            let known = MergedCatalogue::merge(files, epochs.millstream_since);
             for (file, corruption) in &known.unusable {
                 tracing::warn!(
                     file,

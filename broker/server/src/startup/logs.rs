@@ -34,7 +34,7 @@ pub(super) async fn prepare_logs(
         stops.iter().map(|it| it.was_clean() || epochs.kafka_ran_last()).collect();
     shard.maintenance.load_checkpoints(removed, &has_recovery_points).await?;
     let gathered = shard.maintenance.gather_catalogues(epochs).await?;
-    shard.maintenance.load_catalogues(stops, &gathered, epochs).await?;
+    shard.maintenance.load_catalogues(stops, epochs).await?;
     let writing = shard.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
         let (shard, gathered) = (shard.clone(), gathered.clone());
         Box::pin(async move { shard.maintenance.rewrite_catalogues(&gathered).await })

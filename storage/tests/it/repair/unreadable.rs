@@ -78,3 +78,16 @@ fn a_source_does_not_claim_to_lack_what_it_may_not_read() {
     let world = World::on(log.copy(&[(log.path(0, "log"), Some(NoPermission))]), 1, config());
     assert!(world.executor.block_on(salvage(&world.disk, DIRECTORY, TOPIC_ID, 0, 2000)).is_err());
 }
+
+#[test]
+fn a_marker_that_cannot_be_opened_during_a_shortage_does_not_count_as_absent() {
+    const EMFILE: i32 = 24;
+    let log = Original::new(EPOCHS);
+    let layout = LogLayout::of_entry(&log.entry, Rc::new(config()));
+    let world = World::on(log.copy(&[]), 1, config());
+    let marker = format!("{DIRECTORY}/{}", storage::format::GAPS);
+    world.disk.put(&marker, &[]);
+    world.disk.fail(Fault::on(Operation::Open).path(&marker).errno(EMFILE).sticky());
+    let survey = world.executor.block_on(Survey::of(&world.disk, &layout, layout.segments[1], &()));
+    assert!(survey.is_err_and(|it| it.is_transient()));
+}

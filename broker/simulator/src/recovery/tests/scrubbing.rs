@@ -197,7 +197,7 @@ fn a_scrub_covers_logs_that_no_catalogue_describes_in_full() {
 #[test]
 fn a_log_that_does_not_open_is_reported_and_checked_later_without_holding_the_pass() {
     const EMFILE: i32 = 24;
-    // Without a catalogue the whole log is postponed, and with one only its active segment.
+    // Without a catalogue the log does not open, and with one only its active segment does not.
     for has_catalogue in [false, true] {
         let mut run = Script::stocked(&["scrub_period_ms=0"], 3, &[SMALL_SEGMENTS]);
         assert!(run.node.stop(STOP_TIMEOUT));
@@ -212,7 +212,7 @@ fn a_log_that_does_not_open_is_reported_and_checked_later_without_holding_the_pa
         assert!(run.scrubs_within(30), "{has_catalogue}");
         let status = run.status();
         assert_eq!((run.damaged(), status.postponed), (if has_catalogue { vec![0, 2] } else { vec![2] }, 1));
-        assert!(has_catalogue || status.unchecked_ms > run.world.wall_ms() - requested_ms);
+        assert!(status.unchecked_ms > run.world.wall_ms() - requested_ms);
         disk.heal();
         assert!(run.repeat(30, |_| {}, |it| it.damaged() == [0, 2] && it.status().postponed == 0));
     }
