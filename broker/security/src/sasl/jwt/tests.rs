@@ -74,7 +74,7 @@ fn an_object_is_no_algorithm_whatever_its_key() {
         validated(&format!("{header}.e30.c2ln"), 1500).unwrap_err()
     };
     assert_eq!(error(&json!({RESERVED_KEY: r#""RS256""#}).to_string()), TokenError::Invalid("alg"));
-    assert_eq!(error(&stack_overflow()), TokenError::Malformed);
+    assert_eq!(error(&stack_overflow()), TokenError::Invalid("alg"));
 }
 
 #[test]
