@@ -3,6 +3,7 @@
 //! A pass visits the replicas in the order of their ids. A request for all of them adds them again, and the pass
 //! continues from its position and wraps around, so that no series of requests keeps it from its end.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::replace;
 
@@ -43,6 +44,14 @@ struct Replica {
     reason: Reason,
     /// It was requested again after its scrub had begun. Starting over at once, it might never reach its end.
     repeats: bool,
+    /// It goes first because it was postponed, and counts as no request.
+    is_retry: bool,
+}
+
+impl Replica {
+    fn is_requested(&self) -> bool {
+        self.reason > Reason::Periodic && !self.is_retry
+    }
 }
 
 impl Pass {
@@ -71,7 +80,17 @@ impl Pass {
         let left = if before == Reason::Periodic { left } else { left.starting_at(0) };
         self.bytes = self.bytes + left.bytes - replace(&mut replica.left, left).bytes;
         self.reading.take_if(|it| *it == id);
-        before == Reason::Periodic && reason != before
+        let was_retry = reason > Reason::Periodic && replace(&mut replica.is_retry, false);
+        was_retry || before == Reason::Periodic && reason != before
+    }
+
+    /// Puts a postponed replica first. Returns false if a newer scrub of it is due anyway.
+    pub(super) fn retry(&mut self, id: PartitionId, left: Remainder) -> bool {
+        let Entry::Vacant(entry) = self.replicas.entry(id) else { return false };
+        entry.insert(Replica { left, reason: Reason::Named, repeats: false, is_retry: true });
+        self.named.push_back(id);
+        self.bytes += left.bytes;
+        true
     }
 
     /// Call once all replicas from `position` on were added. A request has the deadline 0.
@@ -101,7 +120,7 @@ impl Pass {
         self.reading =
             self.named.front().copied().filter(|_| next.is_none() || self.lead_bytes <= 0).or(next);
         let (id, replica) = self.replicas.get_key_value(&self.reading?)?;
-        Some(Step { id: *id, left: replica.left, is_requested: replica.reason > Reason::Periodic })
+        Some(Step { id: *id, left: replica.left, is_requested: replica.is_requested() })
     }
 
     /// The rate that the running step needs, or `None` if it is cancelled.
@@ -115,7 +134,7 @@ impl Pass {
     pub(super) fn end_step(&mut self, left: Option<Remainder>, now_ns: u64) -> bool {
         let Some(id) = self.reading.take() else { return false };
         let replica = self.replicas.get_mut(&id).expect("only the end of its step removes a replica");
-        let (reason, rest) = (replica.reason, left.unwrap_or_default());
+        let (reason, is_requested, rest) = (replica.reason, replica.is_requested(), left.unwrap_or_default());
         let read_bytes = replace(&mut replica.left, rest).bytes as i64 - rest.bytes as i64;
         self.bytes = self.bytes.saturating_sub_signed(read_bytes);
         let is_next = self.progress.position.is_some_and(|it| it.id == id) && self.deadline_ns.is_some();
@@ -123,6 +142,7 @@ impl Pass {
         self.lead_bytes += if is_next { -read_bytes.max(0) } else { read_bytes.max(0) };
         if left.is_none() {
             let repeats = replace(&mut replica.repeats, false);
+            replica.is_retry = false;
             if reason == Reason::Named {
                 self.named.remove(self.named.iter().position(|it| *it == id).expect("it is queued"));
                 self.named.extend(repeats.then_some(id));
@@ -136,7 +156,7 @@ impl Pass {
             self.lead_bytes = 0;
         }
         self.advance();
-        left.is_none() && reason > Reason::Periodic
+        left.is_none() && is_requested
     }
 
     fn position(&self) -> Option<Position> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::ops::Bound::{Excluded, Unbounded};
 
+use super::pass::Pass;
 use super::progress_file::Progress;
 use super::scrub::{Remainder, Scrubbed, Step};
 use crate::placement::PartitionId;
@@ -16,13 +17,27 @@ pub(super) struct Postponed {
     unfinished: BTreeSet<PartitionId>,
     /// The pass's, before the first of them.
     progress: Progress,
-    probed: Option<PartitionId>,
-    retries: u32,
+    probe: Probe,
+    failed_probes: u32,
+}
+
+/// One log is tried at a time, and all of them once it has been read again.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Probe {
+    #[default]
+    None,
+    Running(PartitionId),
+    Failed(PartitionId),
+    Succeeded,
 }
 
 impl Postponed {
     /// Call before the step ends, with the pass's `progress`.
     pub(super) fn note_step(&mut self, step: Step, scrubbed: &Scrubbed, progress: Progress) {
+        if self.probe == Probe::Running(step.id) {
+            self.probe = if scrubbed.is_postponed { Probe::Failed(step.id) } else { Probe::Succeeded };
+            self.failed_probes += u32::from(scrubbed.is_postponed);
+        }
         if scrubbed.is_postponed {
             if self.unfinished.is_empty() {
                 *self = Self { progress, ..Self::default() };
@@ -40,23 +55,34 @@ impl Postponed {
         (!self.unfinished.is_empty()).then_some(self.progress)
     }
 
-    pub(super) fn waiting(&self) -> usize {
-        self.waiting.len()
+    pub(super) fn count(&self) -> usize {
+        self.unfinished.len()
     }
 
-    pub(super) fn retries(&self) -> u32 {
-        self.retries
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
     }
 
-    /// Takes the logs to try next: one at a time, and all of them once that one was not postponed again.
-    pub(super) fn next_retry(&mut self) -> BTreeMap<PartitionId, Remainder> {
-        self.retries = self.retries.saturating_add(1);
-        let last = self.probed.take();
-        if last.is_some_and(|id| !self.waiting.contains_key(&id)) {
-            return take(&mut self.waiting);
+    pub(super) fn failed_probes(&self) -> u32 {
+        self.failed_probes
+    }
+
+    /// Hands the next probe to the pass, or all logs.
+    pub(super) fn retry(&mut self, pass: &mut Pass) {
+        let after = match self.probe {
+            Probe::None => Unbounded,
+            Probe::Failed(id) => Excluded(id),
+            Probe::Running(_) => return,
+            Probe::Succeeded => {
+                self.probe = Probe::None;
+                return take(&mut self.waiting).into_iter().for_each(|(id, left)| _ = pass.retry(id, left));
+            }
+        };
+        if let Some((&id, &left)) = self.waiting.range((after, Unbounded)).chain(&self.waiting).next() {
+            self.waiting.remove(&id);
+            if pass.retry(id, left) {
+                self.probe = Probe::Running(id);
+            }
         }
-        let later = self.waiting.range((last.map_or(Unbounded, Excluded), Unbounded));
-        self.probed = later.chain(&self.waiting).next().map(|(id, _)| *id);
-        self.probed.and_then(|id| self.waiting.remove_entry(&id)).into_iter().collect()
     }
 }

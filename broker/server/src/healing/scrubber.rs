@@ -93,8 +93,8 @@ impl Scrubber {
         let done_bytes = self.pace.bytes(true) - requests.earlier_bytes;
         let (mut pending, mut postponed) = (self.cases.pending(), self.cases.postponed());
         for it in self.dirs.iter().map(|it| it.postponed.borrow()) {
-            let count = if it.retries() > PENDING_RETRIES_MAX { &mut postponed } else { &mut pending };
-            *count += it.waiting();
+            let count = if it.failed_probes() > PENDING_RETRIES_MAX { &mut postponed } else { &mut pending };
+            *count += it.count();
         }
         ScrubResponse {
             period_ms: self.context.config.scrub_period_ms,
@@ -124,7 +124,13 @@ impl Scrubber {
         }
         for (dir, id, left) in replicas.into_iter().flatten() {
             self.cases.reopen(id);
-            self.add_requested(dir, id, left, reason);
+            if self.dirs[dir].pass.borrow_mut().add(id, left, reason) {
+                self.requests.update(|it| Requests {
+                    partitions: it.partitions + 1,
+                    bytes: it.bytes + left.bytes,
+                    ..it
+                });
+            }
             budget::yield_if_spent().await;
         }
         for (dir, directory) in self.dirs.iter().enumerate() {
@@ -139,26 +145,12 @@ impl Scrubber {
         }
     }
 
-    fn add_requested(&self, dir: usize, id: PartitionId, left: Remainder, reason: Reason) {
-        if self.dirs[dir].pass.borrow_mut().add(id, left, reason) {
-            self.requests.update(|it| Requests {
-                partitions: it.partitions + 1,
-                bytes: it.bytes + left.bytes,
-                ..it
-            });
-        }
-    }
-
     async fn retry_postponed(self: Rc<Self>, dir: usize) {
         let directory = &self.dirs[dir];
-        while directory.postponed.borrow().waiting() > 0 && !self.context.is_closing() {
-            let delay = CHEAP_BACKOFF.delay(directory.postponed.borrow().retries(), host().random());
+        while directory.postponed.borrow().has_waiting() && !self.context.is_closing() {
+            let delay = CHEAP_BACKOFF.delay(directory.postponed.borrow().failed_probes(), host().random());
             host().sleep(delay).await;
-            let logs = directory.postponed.borrow_mut().next_retry();
-            for (id, left) in logs {
-                self.add_requested(dir, id, left, Reason::Named);
-                budget::yield_if_spent().await;
-            }
+            directory.postponed.borrow_mut().retry(&mut directory.pass.borrow_mut());
             directory.changes.notify_all();
         }
         directory.is_retrying.set(false);

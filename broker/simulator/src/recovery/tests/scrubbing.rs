@@ -213,9 +213,26 @@ fn a_log_that_does_not_open_is_reported_and_checked_later_without_holding_the_pa
         let status = run.status();
         assert_eq!((run.damaged(), status.postponed), (if has_catalogue { vec![0, 2] } else { vec![2] }, 1));
         assert!(status.unchecked_ms > run.world.wall_ms() - requested_ms);
+        assert_eq!((status.requested_partitions, status.done_partitions), (3, 3));
         disk.heal();
         assert!(run.repeat(30, |_| {}, |it| it.damaged() == [0, 2] && it.status().postponed == 0));
     }
+}
+
+#[test]
+fn the_retry_of_a_postponed_log_does_not_shorten_a_newer_scrub() {
+    const EMFILE: i32 = 24;
+    let mut run = Script::stocked(&[ONE_MIB_PER_SECOND, "scrub_period_ms=0"], 4, &[SMALL_SEGMENTS]);
+    let (disk, second) = run.segments(3).swap_remove(1);
+    disk.fail(Fault::on(Operation::Open).path(&second).errno(EMFILE).sticky());
+    run.request_scrub(None);
+    assert!(run.scrubs_within(30));
+    run.fill(4, 8, BATCH_BYTES);
+    run.damage(3, run.segments(3).len() - 2);
+    disk.heal();
+    run.request_scrub(None);
+    assert!(run.scrubs_within(30));
+    assert_eq!((run.damaged(), run.status().postponed), (vec![3], 0));
 }
 
 #[test]
