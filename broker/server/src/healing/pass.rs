@@ -3,7 +3,6 @@
 //! A pass visits the replicas in the order of their ids. A request for all of them adds them again, and the pass
 //! continues from its position and wraps around, so that no series of requests keeps it from its end.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::replace;
 
@@ -48,12 +47,6 @@ struct Replica {
     is_retry: bool,
 }
 
-impl Replica {
-    fn is_requested(&self) -> bool {
-        self.reason > Reason::Periodic && !self.is_retry
-    }
-}
-
 impl Pass {
     pub(super) fn new(progress: Progress) -> Self {
         Self { progress, ..Self::default() }
@@ -84,12 +77,20 @@ impl Pass {
         was_retry || before == Reason::Periodic && reason != before
     }
 
-    /// Puts a postponed replica first. Returns false if a newer scrub of it is due anyway.
+    /// Puts a postponed replica first. Returns false if a newer scrub of it was requested anyway.
     pub(super) fn retry(&mut self, id: PartitionId, left: Remainder) -> bool {
-        let Entry::Vacant(entry) = self.replicas.entry(id) else { return false };
-        entry.insert(Replica { left, reason: Reason::Named, repeats: false, is_retry: true });
+        let replica = self.replicas.entry(id).or_insert_with(|| {
+            self.bytes += left.bytes;
+            Replica { left, ..Replica::default() }
+        });
+        if replica.reason > Reason::Periodic {
+            return false;
+        }
+        // A newer periodic pass knows a later end of the log.
+        replica.left = replica.left.starting_at(replica.left.from_offset.min(left.from_offset));
+        (replica.reason, replica.is_retry) = (Reason::Named, true);
         self.named.push_back(id);
-        self.bytes += left.bytes;
+        self.reading.take_if(|it| *it == id);
         true
     }
 
@@ -120,7 +121,7 @@ impl Pass {
         self.reading =
             self.named.front().copied().filter(|_| next.is_none() || self.lead_bytes <= 0).or(next);
         let (id, replica) = self.replicas.get_key_value(&self.reading?)?;
-        Some(Step { id: *id, left: replica.left, is_requested: replica.is_requested() })
+        Some(Step { id: *id, left: replica.left, is_requested: replica.reason > Reason::Periodic })
     }
 
     /// The rate that the running step needs, or `None` if it is cancelled.
@@ -134,7 +135,7 @@ impl Pass {
     pub(super) fn end_step(&mut self, left: Option<Remainder>, now_ns: u64) -> bool {
         let Some(id) = self.reading.take() else { return false };
         let replica = self.replicas.get_mut(&id).expect("only the end of its step removes a replica");
-        let (reason, is_requested, rest) = (replica.reason, replica.is_requested(), left.unwrap_or_default());
+        let (reason, is_retry, rest) = (replica.reason, replica.is_retry, left.unwrap_or_default());
         let read_bytes = replace(&mut replica.left, rest).bytes as i64 - rest.bytes as i64;
         self.bytes = self.bytes.saturating_sub_signed(read_bytes);
         let is_next = self.progress.position.is_some_and(|it| it.id == id) && self.deadline_ns.is_some();
@@ -156,7 +157,7 @@ impl Pass {
             self.lead_bytes = 0;
         }
         self.advance();
-        left.is_none() && is_requested
+        left.is_none() && reason > Reason::Periodic && !is_retry
     }
 
     fn position(&self) -> Option<Position> {
@@ -176,5 +177,24 @@ impl Pass {
             self.progress = Progress { checked_since_ms, has_complete_pass: true, position };
             self.deadline_ns = position.and(self.deadline_ns);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retry_overtakes_a_periodic_scrub_but_not_a_request() {
+        let id = |index| PartitionId { index, ..Position::first(0).id };
+        let mut pass = Pass::default();
+        pass.add(id(0), Remainder::default(), Reason::Requested);
+        pass.add(id(1), Remainder::default().starting_at(9), Reason::Periodic);
+        pass.begin(Position::first(0), u64::MAX, 0);
+        assert!(!pass.retry(id(0), Remainder::default()));
+        assert!(pass.retry(id(1), Remainder::default().starting_at(5)));
+        let step = pass.next_step().unwrap();
+        assert_eq!((step.id, step.left.from_offset), (id(1), 5));
+        assert!(!pass.end_step(None, 0), "a retry is no request");
     }
 }

@@ -1,13 +1,16 @@
 //! The logs of a directory that a pass went on without, because a shortage kept it from reading them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::take;
+use std::iter::from_fn;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use super::pass::Pass;
 use super::progress_file::Progress;
 use super::scrub::{Remainder, Scrubbed, Step};
 use crate::placement::PartitionId;
+
+/// They are handed to the pass without yielding.
+const RETRIES_AT_ONCE_MAX: usize = 1000;
 
 #[derive(Default)]
 pub(super) struct Postponed {
@@ -67,15 +70,20 @@ impl Postponed {
         self.failed_probes
     }
 
-    /// Hands the next probe to the pass, or all logs.
+    /// Hands the next probe to the pass, or after its success the other logs.
     pub(super) fn retry(&mut self, pass: &mut Pass) {
         let after = match self.probe {
             Probe::None => Unbounded,
             Probe::Failed(id) => Excluded(id),
             Probe::Running(_) => return,
             Probe::Succeeded => {
-                self.probe = Probe::None;
-                return take(&mut self.waiting).into_iter().for_each(|(id, left)| _ = pass.retry(id, left));
+                for (id, left) in from_fn(|| self.waiting.pop_first()).take(RETRIES_AT_ONCE_MAX) {
+                    pass.retry(id, left);
+                }
+                if self.waiting.is_empty() {
+                    self.probe = Probe::None;
+                }
+                return;
             }
         };
         if let Some((&id, &left)) = self.waiting.range((after, Unbounded)).chain(&self.waiting).next() {
