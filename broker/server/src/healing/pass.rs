@@ -60,6 +60,11 @@ impl Pass {
         self.deadline_ns.is_some()
     }
 
+    /// False once the running step is cancelled.
+    pub(super) fn is_reading(&self, id: PartitionId) -> bool {
+        self.reading == Some(id)
+    }
+
     /// Returns whether that adds to the requested scrubs of replicas.
     pub(super) fn add(&mut self, id: PartitionId, left: Remainder, reason: Reason) -> bool {
         let replica = self.replicas.entry(id).or_default();

@@ -42,6 +42,9 @@ impl Postponed {
             self.failed_probes += u32::from(scrubbed.is_postponed);
         }
         if scrubbed.is_postponed {
+            if self.probe == Probe::Succeeded {
+                self.probe = Probe::Failed(step.id);
+            }
             if self.unfinished.is_empty() {
                 *self = Self { progress, ..Self::default() };
             }

@@ -150,7 +150,11 @@ impl Scrubber {
         while directory.postponed.borrow().has_waiting() && !self.context.is_closing() {
             let delay = CHEAP_BACKOFF.delay(directory.postponed.borrow().failed_probes(), host().random());
             host().sleep(delay).await;
-            directory.postponed.borrow_mut().retry(&mut directory.pass.borrow_mut());
+            let mut pass = directory.pass.borrow_mut();
+            directory.postponed.borrow_mut().retry(&mut pass);
+            pass.interrupt();
+            self.pace.set_byte_rate(dir, pass.byte_rate(host().now_ns()));
+            drop(pass);
             directory.changes.notify_all();
         }
         directory.is_retrying.set(false);
@@ -228,7 +232,9 @@ impl Scrubber {
             return host().sleep(RETRY_WAIT).await;
         };
         scrubbed.suspect.into_iter().for_each(|base_offset| self.cases.open(step.id, base_offset));
-        directory.postponed.borrow_mut().note_step(step, &scrubbed, directory.pass.borrow().progress());
+        if directory.pass.borrow().is_reading(step.id) {
+            directory.postponed.borrow_mut().note_step(step, &scrubbed, directory.pass.borrow().progress());
+        }
         if scrubbed.is_postponed && !directory.is_retrying.replace(true) {
             host().spawn(Class::Background, Box::pin(self.clone().retry_postponed(dir)));
         }
